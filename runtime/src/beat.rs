@@ -7,7 +7,7 @@
 //! heartbeat would then only show that this thread is running.
 
 use crate::clock::Clock;
-use crate::platform::{Alarm, Aside, JoinSet, sleep, spawn, timeout, watch};
+use crate::platform::{Alarm, DedicatedThread, JoinSet, sleep, spawn, timeout, watch};
 use crate::transport::{Hint, Lane, Me, Pause, ReadHalf, Transport, WriteHalf, attempt, codec};
 use bytes::{Bytes, BytesMut};
 use doyen_core::identity::Address;
@@ -34,7 +34,7 @@ pub struct BeatThread {
     targets: watch::Sender<Arc<BTreeMap<Address, Duration>>>,
     end: CancellationToken,
     /// Joined on drop, after `end` is cancelled.
-    _thread: Aside,
+    _thread: DedicatedThread,
 }
 
 struct Shared {
@@ -82,13 +82,13 @@ impl BeatThread {
         });
         let targets = watch::Sender::new(Arc::default());
         let end = CancellationToken::new();
-        let work = keep_beating(
+        let work = maintain_targets(
             shared.clone(),
             transport.me(),
             targets.subscribe(),
             end.clone(),
         );
-        let thread = Aside::start("beat", work)?;
+        let thread = DedicatedThread::start("beat", work)?;
         Ok(Self {
             shared,
             targets,
@@ -132,7 +132,7 @@ impl Drop for BeatThread {
 }
 
 /// Keeps one task for each target.
-async fn keep_beating(
+async fn maintain_targets(
     shared: Arc<Shared>,
     me: watch::Receiver<Arc<Me>>,
     mut targets: watch::Receiver<Arc<BTreeMap<Address, Duration>>>,
@@ -185,7 +185,7 @@ impl Target {
         let mut hint = Hint::default();
         while !token.is_cancelled() {
             let current = me.borrow_and_update().clone();
-            let once = self.beat_once(&current, &mut pause, &mut hint);
+            let once = self.connect_and_send(&current, &mut pause, &mut hint);
             let again = tokio::select! {
                 biased;
                 () = token.cancelled() => return,
@@ -206,7 +206,7 @@ impl Target {
     }
 
     /// Runs one connection until it ends. Returns whether to dial again at once.
-    async fn beat_once(&self, me: &Me, pause: &mut Pause, hint: &mut Hint) -> bool {
+    async fn connect_and_send(&self, me: &Me, pause: &mut Pause, hint: &mut Hint) -> bool {
         if me.store_id.is_none() || me.credentials.is_none() {
             // No peer accepts heartbeats without proof. `me` changes when credentials arrive.
             return std::future::pending().await;
@@ -219,8 +219,8 @@ impl Target {
         let mut reader = connection.reader.into_inner();
         // A separate task, so that a heartbeat wakes nothing else: on an idle core that would cost
         // more than the heartbeat. Dropping the set ends it.
-        let mut beating = JoinSet::new();
-        beating.spawn(beat(
+        let mut sending = JoinSet::new();
+        sending.spawn(beat(
             self.shared.clone(),
             self.interval.clone(),
             connection.writer,
@@ -228,7 +228,7 @@ impl Target {
         tokio::select! {
             biased;
             () = closed(&mut reader) => {}
-            _ = beating.join_next_with_id() => {}
+            _ = sending.join_next_with_id() => {}
         }
         pause.after_break(made, Instant::now())
     }
@@ -254,7 +254,7 @@ async fn beat(
             let sent = timeout(WRITE_TIMEOUT, send).await;
             sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
         }
-        let next = next_beat(&shared.clock, *interval.borrow_and_update());
+        let next = next_heartbeat(&shared.clock, *interval.borrow_and_update());
         tokio::select! {
             biased;
             changed = interval.changed() => if changed.is_err() { return Ok(()) },
@@ -264,7 +264,7 @@ async fn beat(
 }
 
 /// The next multiple of the interval, so that targets with the same interval share a wake-up.
-fn next_beat(clock: &Clock, interval: Duration) -> u64 {
+fn next_heartbeat(clock: &Clock, interval: Duration) -> u64 {
     let interval = interval.max(Duration::from_millis(1));
     clock.boot_nanos(clock.now().next(interval))
 }

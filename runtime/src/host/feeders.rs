@@ -31,7 +31,7 @@ pub async fn watch_store(metadata: Arc<dyn MetaDataDao>, changes: mpsc::Sender<C
 }
 
 /// Requests the store's id until the store responds (F7).
-pub(super) async fn ask_store_id(metadata: Arc<dyn MetaDataDao>, found: mpsc::Sender<String>) {
+pub(super) async fn fetch_store_id(metadata: Arc<dyn MetaDataDao>, found: mpsc::Sender<String>) {
     loop {
         if let Some(id) = metadata.store_id().await {
             let _ = found.send(id).await;

@@ -133,7 +133,7 @@ impl HostHandle {
     pub async fn keep_pools(&self, pools: Vec<Pool>) {
         let command = Box::new(Command::KeepPools { pools });
         // A process that has stopped needs none.
-        let _ = self.requests.send(Request::Tell(command)).await;
+        let _ = self.requests.send(Request::OneWay(command)).await;
     }
 
     /// Makes the process leave the cluster gracefully and stop (S3). Returns at once.

@@ -11,12 +11,12 @@
 //! Connections, store operations, launches and heartbeats run in other tasks, which send inputs.
 //! Core needs no lock.
 
-mod calls;
 mod decider;
 mod driver_heartbeats;
 mod events;
 mod feeders;
 mod handle;
+mod store_operations;
 mod task;
 
 pub use decider::Decider;
@@ -134,16 +134,16 @@ pub async fn start_as<D: Decider>(
         role: parts.role,
     };
     let transport = Transport::bind_with(config, Tls(encryption), part, events).await?;
-    let beat = BeatThread::start(&transport).map_err(StartError::Beat)?;
+    let heartbeats = BeatThread::start(&transport).map_err(StartError::Beat)?;
     let process = (parts.make)(identity.clone(), clock.now());
     let (task, inbox, handle) = task::Task::new(
         parts,
         process,
-        task::Mechanism {
+        task::Outlets {
             clock,
             identity,
             transport,
-            beat,
+            heartbeats,
         },
         transport_events,
     );

@@ -1,9 +1,9 @@
 //! The host's loop: wait, handle one input, drain the outputs, set the timer.
 
-use super::calls::StoreCalls;
 use super::driver_heartbeats::DriverHeartbeats;
-use super::feeders::{ask_store_id, launch, watch_store};
+use super::feeders::{fetch_store_id, launch, watch_store};
 use super::handle::{Dropped, HostHandle};
+use super::store_operations::StoreOperations;
 use super::{Decider, HostParts, MakeProcess, events, fresh_identity};
 use crate::beat::BeatThread;
 use crate::clock::Clock;
@@ -51,7 +51,7 @@ pub(super) enum Request {
         answer: oneshot::Sender<Answer>,
     },
     /// A command that has no answer.
-    Tell(Box<Command>),
+    OneWay(Box<Command>),
     /// Returns the view, after all earlier requests were handled.
     View {
         answer: oneshot::Sender<Arc<ClusterView>>,
@@ -59,11 +59,11 @@ pub(super) enum Request {
 }
 
 /// The parts that carry out core's outputs.
-pub(super) struct Mechanism {
+pub(super) struct Outlets {
     pub(super) clock: Clock,
     pub(super) identity: Identity,
     pub(super) transport: Transport,
-    pub(super) beat: BeatThread,
+    pub(super) heartbeats: BeatThread,
 }
 
 /// Where inputs come from.
@@ -86,11 +86,11 @@ enum Turn {
 
 /// The owner of a process.
 pub(super) struct Task<D> {
-    mechanism: Mechanism,
+    outlets: Outlets,
     process: D,
     make: MakeProcess<D>,
     address: Address,
-    calls: StoreCalls,
+    operations: StoreOperations,
     driver_heartbeats: DriverHeartbeats,
     effects: mpsc::UnboundedSender<Effect>,
     waiting: BTreeMap<RequestId, oneshot::Sender<Answer>>,
@@ -109,7 +109,7 @@ impl<D: Decider> Task<D> {
     pub(super) fn new(
         parts: HostParts<D>,
         process: D,
-        mechanism: Mechanism,
+        outlets: Outlets,
         transport: mpsc::Receiver<TransportEvent>,
     ) -> (Self, Inbox, HostHandle) {
         let (requests_in, requests) = mpsc::channel(REQUESTS_MAX);
@@ -121,10 +121,10 @@ impl<D: Decider> Task<D> {
         let (effects, effects_out) = mpsc::unbounded_channel();
         let mut feeders = JoinSet::new();
         feeders.spawn(watch_store(parts.metadata.clone(), changes_in));
-        feeders.spawn(ask_store_id(parts.metadata.clone(), store_id_in));
-        parts.launcher.set_clock(mechanism.clock);
+        feeders.spawn(fetch_store_id(parts.metadata.clone(), store_id_in));
+        parts.launcher.set_clock(outlets.clock);
         feeders.spawn(launch(parts.launcher, effects_out, reports_in));
-        let now = mechanism.clock.now();
+        let now = outlets.clock.now();
         let (view, view_out) = watch::channel(Arc::new(process.view(now)));
         let events = broadcast::Sender::new(EVENTS_MAX);
         let handle = HostHandle {
@@ -136,11 +136,11 @@ impl<D: Decider> Task<D> {
             events: events.clone(),
         };
         let task = Self {
-            mechanism,
+            outlets,
             process,
             make: parts.make,
             address: parts.address,
-            calls: StoreCalls::new(parts.metadata, parts.store_call),
+            operations: StoreOperations::new(parts.metadata, parts.store_call),
             driver_heartbeats: DriverHeartbeats::default(),
             effects,
             waiting: BTreeMap::new(),
@@ -185,19 +185,19 @@ impl<D: Decider> Task<D> {
                 yield_now().await;
             }
             let turn = self.next(&mut inbox).await;
-            let began = self.mechanism.clock.now();
+            let began = self.outlets.clock.now();
             stop = match turn {
-                Turn::Input(input) => self.tell(input),
+                Turn::Input(input) => self.handle_input(input),
                 Turn::Request(request) => self.take(request),
                 Turn::Dropped => self.forget_dropped(),
                 Turn::StoreId(id) => {
-                    self.mechanism.transport.store_id(id);
+                    self.outlets.transport.store_id(id);
                     None
                 }
                 Turn::RefreshView => None,
             };
             self.refresh_view();
-            worked += self.mechanism.clock.now().since(began);
+            worked += self.outlets.clock.now().since(began);
         }
     }
 
@@ -214,17 +214,17 @@ impl<D: Decider> Task<D> {
             return Turn::Input(heartbeat);
         }
         loop {
-            let clock = self.mechanism.clock;
+            let clock = self.outlets.clock;
             let timeout = self.process.poll_timeout();
             let refresh = self.view_due.then(|| self.view_made.after(VIEW_AGE_MAX));
             let next = timeout.into_iter().chain(refresh).min();
             tokio::select! {
                 biased;
                 () = self.leave.notified() => return Turn::Input(Input::Command(Command::Leave)),
-                answer = self.calls.next() => return Turn::Input(answer),
+                answer = self.operations.next() => return Turn::Input(answer),
                 Some(event) = inbox.transport.recv() => {
                     let backlog = inbox.transport.len();
-                    if event.life == self.mechanism.identity.incarnation
+                    if event.life == self.outlets.identity.incarnation
                         && let Some(input) = self.driver_heartbeats.filter(event.input, backlog)
                     {
                         return Turn::Input(input);
@@ -256,8 +256,8 @@ impl<D: Decider> Task<D> {
     }
 
     /// Handles one input and carries out the outputs. Returns the reason if the process stops.
-    fn tell(&mut self, input: Input) -> Option<StopReason> {
-        self.process.handle(self.mechanism.clock.now(), input);
+    fn handle_input(&mut self, input: Input) -> Option<StopReason> {
+        self.process.handle(self.outlets.clock.now(), input);
         self.drain()
     }
 
@@ -271,9 +271,9 @@ impl<D: Decider> Task<D> {
                 answer,
             } => {
                 self.waiting.insert(id, answer);
-                self.tell(Input::Command(*command))
+                self.handle_input(Input::Command(*command))
             }
-            Request::Tell(command) => self.tell(Input::Command(*command)),
+            Request::OneWay(command) => self.handle_input(Input::Command(*command)),
             Request::View { answer } => {
                 self.make_view();
                 let _ = answer.send(self.view.borrow().clone());
@@ -287,7 +287,7 @@ impl<D: Decider> Task<D> {
             if self.waiting.remove(&request).is_none() {
                 continue;
             }
-            let stop = self.tell(Input::Command(Command::Forget { request }));
+            let stop = self.handle_input(Input::Command(Command::Forget { request }));
             if stop.is_some() {
                 return stop;
             }
@@ -310,19 +310,21 @@ impl<D: Decider> Task<D> {
     }
 
     fn carry_out(&mut self, output: Output) {
-        let Mechanism {
-            transport, beat, ..
-        } = &mut self.mechanism;
+        let Outlets {
+            transport,
+            heartbeats,
+            ..
+        } = &mut self.outlets;
         match output {
             Output::Send { to, message } => transport.send(&to, &message),
             Output::Dial { addresses } => transport.dial(addresses),
             Output::Credentials(credentials) => transport.credentials(credentials),
-            Output::Beat(plan) => beat.plan(*plan),
+            Output::Beat(plan) => heartbeats.plan(*plan),
             Output::Commit {
                 ticket,
                 transaction,
-            } => self.calls.commit(ticket, transaction),
-            Output::Read { ticket, query } => self.calls.read(ticket, query),
+            } => self.operations.commit(ticket, transaction),
+            Output::Read { ticket, query } => self.operations.read(ticket, query),
             Output::Effect(effect) => {
                 // The launcher's task lives as long as this one.
                 let _ = self.effects.send(effect);
@@ -334,7 +336,7 @@ impl<D: Decider> Task<D> {
                 }
             }
             Output::Event(event) => {
-                events::log(&event, &self.mechanism.identity);
+                events::log(&event, &self.outlets.identity);
                 // All events of one input show the same state. Those of contexts change no member,
                 // and a large site has many of them.
                 let is_of_context = matches!(
@@ -358,13 +360,13 @@ impl<D: Decider> Task<D> {
         let members = u32::try_from(self.view.borrow().members.len()).unwrap_or(u32::MAX);
         let pause = VIEW_PAUSE.max(VIEW_PAUSE_PER_MEMBER.saturating_mul(members));
         let due = self.view_made.after(pause.min(VIEW_AGE_MAX));
-        if self.view_due && self.mechanism.clock.now() >= due {
+        if self.view_due && self.outlets.clock.now() >= due {
             self.make_view();
         }
     }
 
     fn make_view(&mut self) {
-        let now = self.mechanism.clock.now();
+        let now = self.outlets.clock.now();
         self.view.send_replace(Arc::new(self.process.view(now)));
         self.view_made = now;
         self.view_due = false;
@@ -373,23 +375,23 @@ impl<D: Decider> Task<D> {
     /// Starts a new incarnation without exiting (F2).
     fn reincarnate(&mut self) {
         self.answer_all("this server begins a new life");
-        self.calls.forget();
+        self.operations.forget();
         self.driver_heartbeats = DriverHeartbeats::default();
-        self.mechanism.beat.forget();
+        self.outlets.heartbeats.forget();
         // Without random numbers the next id will do: no other incarnation runs at this address.
         let identity = fresh_identity(&self.address).unwrap_or_else(|error| {
             tracing::error!(%error, "no random numbers for a new incarnation");
-            let mut next = self.mechanism.identity.clone();
+            let mut next = self.outlets.identity.clone();
             next.incarnation.0 = next.incarnation.0.wrapping_add(1);
             next
         });
-        tracing::info!(old = %self.mechanism.identity, new = %identity, "new incarnation");
-        self.mechanism
+        tracing::info!(old = %self.outlets.identity, new = %identity, "new incarnation");
+        self.outlets
             .transport
             .dial(std::collections::BTreeSet::new());
-        self.mechanism.transport.identity(identity.clone());
-        self.mechanism.identity = identity.clone();
-        self.process = (self.make)(identity, self.mechanism.clock.now());
+        self.outlets.transport.identity(identity.clone());
+        self.outlets.identity = identity.clone();
+        self.process = (self.make)(identity, self.outlets.clock.now());
         self.make_view();
     }
 
@@ -404,7 +406,7 @@ impl<D: Decider> Task<D> {
     async fn finish(mut self, reason: StopReason) -> StopReason {
         self.answer_all("this process is stopping");
         self.make_view();
-        self.mechanism.transport.close(CLOSE_GRACE).await;
+        self.outlets.transport.close(CLOSE_GRACE).await;
         reason
     }
 }

@@ -13,15 +13,15 @@ pub mod simulated;
 pub use production::resolver::{LookupProblem, Resolver, SITE_NAMES, USER_NAMES};
 #[cfg(not(madsim))]
 pub(crate) use production::{
-    Alarm, Aside, CloseFirst, Id, JoinHandle, JoinSet, TcpListener, TcpStream, boot_nanos,
-    consume_budget, is_abandoned, is_outdated, listen, lookup_host, sleep, spawn, timeout, tune,
-    watch, yield_now,
+    Alarm, CloseFirst, DedicatedThread, Id, JoinHandle, JoinSet, TcpListener, TcpStream,
+    boot_nanos, consume_budget, is_abandoned, is_outdated, listen, lookup_host, sleep, spawn,
+    timeout, tune, watch, yield_now,
 };
 #[cfg(madsim)]
 pub(crate) use simulated::{
-    Alarm, Aside, CloseFirst, Id, JoinHandle, JoinSet, TcpListener, TcpStream, boot_nanos,
-    consume_budget, is_abandoned, is_outdated, listen, lookup_host, sleep, spawn, timeout, tune,
-    watch, yield_now,
+    Alarm, CloseFirst, DedicatedThread, Id, JoinHandle, JoinSet, TcpListener, TcpStream,
+    boot_nanos, consume_budget, is_abandoned, is_outdated, listen, lookup_host, sleep, spawn,
+    timeout, tune, watch, yield_now,
 };
 
 use std::time::Duration;

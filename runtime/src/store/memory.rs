@@ -16,7 +16,7 @@ use tokio_stream::wrappers::BroadcastStream;
 /// A watcher that lags by more events than this gets [`Change::Everything`] instead.
 const EVENTS_MAX: usize = 256;
 /// The error while the store is unavailable.
-const AWAY: &str = "the store in memory is switched away";
+const UNAVAILABLE: &str = "the store in memory is switched away";
 
 /// Metadata in memory; a clone is another client of the same store.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ struct Shared {
 struct State {
     model: StoreModel,
     last: Stamp,
-    away: bool,
+    is_unavailable: bool,
     answers_to_lose: u32,
 }
 
@@ -76,9 +76,9 @@ impl MemoryStore {
     /// Makes the store unavailable, or available again, for all its clients. While it is
     /// unavailable, commits are not sent, reads fail and events are lost. Afterwards watchers get
     /// [`Change::Everything`].
-    pub fn set_away(&self, away: bool) {
-        let was_away = std::mem::replace(&mut self.state().away, away);
-        if was_away && !away {
+    pub fn set_away(&self, is_unavailable: bool) {
+        let was_unavailable = std::mem::replace(&mut self.state().is_unavailable, is_unavailable);
+        if was_unavailable && !is_unavailable {
             let _ = self.shared.changes.send(Change::Everything);
         }
     }
@@ -104,9 +104,9 @@ impl MemoryStore {
 impl MetaDataDao for MemoryStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {
         let mut state = self.state();
-        if state.away {
+        if state.is_unavailable {
             return CommitOutcome::NotSent {
-                reason: AWAY.to_owned(),
+                reason: UNAVAILABLE.to_owned(),
             };
         }
         let stamp = state.tick();
@@ -125,9 +125,9 @@ impl MetaDataDao for MemoryStore {
 
     async fn read(&self, query: Query) -> ReadOutcome {
         let mut state = self.state();
-        if state.away {
+        if state.is_unavailable {
             return ReadOutcome::Failed {
-                reason: AWAY.to_owned(),
+                reason: UNAVAILABLE.to_owned(),
             };
         }
         let stamp = state.tick();
@@ -142,7 +142,7 @@ impl MetaDataDao for MemoryStore {
     }
 
     async fn store_id(&self) -> Option<String> {
-        (!self.state().away).then(|| self.shared.id.clone())
+        (!self.state().is_unavailable).then(|| self.shared.id.clone())
     }
 }
 

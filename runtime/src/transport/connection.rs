@@ -42,7 +42,7 @@ pub(crate) async fn run(hub: &Hub, connection: Connection, mut held: Held) {
     let end = tokio::select! {
         biased;
         () = token.cancelled() => Ok(()),
-        end = read(hub, &mut reader, &peer, attempt.as_ref(), held.life, held.proved) => end,
+        end = read(hub, &mut reader, &peer, attempt.as_ref(), held.incarnation, held.proved) => end,
         end = write(&mut held.queue, &mut writer) => end,
     };
     if let Err(error) = end {
@@ -58,7 +58,7 @@ async fn read(
     reader: &mut Reader,
     peer: &Identity,
     attempt: Option<&AttemptId>,
-    life: Incarnation,
+    incarnation: Incarnation,
     proved: bool,
 ) -> io::Result<()> {
     while let Some(frame) = reader.next().await {
@@ -77,7 +77,8 @@ async fn read(
             }
             Ok(message) if proved || passes_unproved(&message) => {
                 let from = peer.clone();
-                hub.tell(life, Input::Message { from, message }).await;
+                hub.report(incarnation, Input::Message { from, message })
+                    .await;
             }
             Ok(_) => hub.quiet.warn(&format!(
                 "{peer} sent a member's message without authenticating: dropped"
@@ -129,9 +130,9 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut W, batch: &mut BytesMut) 
 
 /// Reads a connection of the heartbeat lane until it ends, or its identity or credentials are
 /// outdated.
-pub(crate) async fn run_beats(hub: &Hub, mut connection: Connection, end: &CancellationToken) {
+pub(crate) async fn run_heartbeats(hub: &Hub, mut connection: Connection, end: &CancellationToken) {
     let mut me = hub.me.subscribe();
-    let life = me.borrow_and_update().identity.incarnation;
+    let incarnation = me.borrow_and_update().identity.incarnation;
     if hub.me().edition != connection.edition {
         return;
     }
@@ -144,10 +145,12 @@ pub(crate) async fn run_beats(hub: &Hub, mut connection: Connection, end: &Cance
         };
         let Some(Ok(frame)) = frame else { return };
         match decode_beat(&frame) {
-            Ok(beat) if beat.from == connection.peer => hub.tell_beat(life, Input::Beat(beat)),
-            Ok(beat) => hub.quiet.warn(&format!(
+            Ok(heartbeat) if heartbeat.from == connection.peer => {
+                hub.report_heartbeat(incarnation, Input::Beat(heartbeat));
+            }
+            Ok(heartbeat) => hub.quiet.warn(&format!(
                 "{} sent a heartbeat in the name of {}: dropped",
-                connection.peer, beat.from
+                connection.peer, heartbeat.from
             )),
             Err(error) => hub.quiet.warn(&format!(
                 "{} sent an invalid heartbeat: {error}: dropped",

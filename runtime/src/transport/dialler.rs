@@ -246,7 +246,7 @@ async fn dial_once(
         _ = changes.changed() => return true,
         attempted = attempt(&me, address, Lane::Main, hint) => attempted,
     };
-    let life = me.identity.incarnation;
+    let incarnation = me.identity.incarnation;
     let event = match connection {
         Ok(connection) => {
             let peer = connection.peer.clone();
@@ -283,7 +283,7 @@ async fn dial_once(
             reason,
         },
     };
-    hub.tell(life, Input::Link(event)).await;
+    hub.report(incarnation, Input::Link(event)).await;
     false
 }
 

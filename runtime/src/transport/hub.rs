@@ -5,7 +5,7 @@ use super::TransportEvent;
 use super::attempts::AttemptPort;
 use super::me::Me;
 use super::quiet::Quiet;
-use super::table::{Direction, Link, Table, Taken};
+use super::table::{Direction, Entry, Link, Table};
 use crate::platform::{timeout, watch};
 use bytes::Bytes;
 use doyen_core::identity::{Address, Identity, Incarnation};
@@ -54,13 +54,20 @@ pub(crate) struct Held {
     /// The peer's identity.
     pub(crate) peer: Identity,
     /// The incarnation of this process that opened it.
-    pub(crate) life: Incarnation,
+    pub(crate) incarnation: Incarnation,
     /// Whether membership was proved.
     pub(crate) proved: bool,
     /// What to send.
     pub(crate) queue: mpsc::Receiver<Bytes>,
     /// Ends the link.
     pub(crate) token: CancellationToken,
+}
+
+const fn event(incarnation: Incarnation, input: Input) -> TransportEvent {
+    TransportEvent {
+        life: incarnation,
+        input,
+    }
 }
 
 /// Whether a message may pass on a link without proof.
@@ -100,14 +107,14 @@ impl Hub {
     }
 
     /// Reports an event, and waits for room if needed. The host drops events of older incarnations.
-    pub(crate) async fn tell(&self, life: Incarnation, input: Input) {
+    pub(crate) async fn report(&self, incarnation: Incarnation, input: Input) {
         // The receiver is dropped only with the host.
-        let _ = self.events.send(TransportEvent { life, input }).await;
+        let _ = self.events.send(event(incarnation, input)).await;
     }
 
     /// Reports a heartbeat if there is room. Heartbeats never wait, and never block other events.
-    pub(crate) fn tell_beat(&self, life: Incarnation, input: Input) {
-        let _ = self.events.try_send(TransportEvent { life, input });
+    pub(crate) fn report_heartbeat(&self, incarnation: Incarnation, input: Input) {
+        let _ = self.events.try_send(event(incarnation, input));
     }
 
     /// Adds a link. `None` if its handshake used an outdated edition, or the transport is closing.
@@ -136,11 +143,11 @@ impl Hub {
             token: token.clone(),
         };
         self.running.fetch_add(1, Ordering::SeqCst);
-        let Taken { id, first } = table.enter(peer, link);
-        let life = me.identity.incarnation;
+        let Entry { id, first } = table.enter(peer, link);
+        let incarnation = me.identity.incarnation;
         if first {
             permit.send(TransportEvent {
-                life,
+                life: incarnation,
                 input: Input::Link(LinkEvent::Up { peer: peer.clone() }),
             });
         }
@@ -150,7 +157,7 @@ impl Hub {
         Some(Held {
             id,
             peer: peer.clone(),
-            life,
+            incarnation,
             proved,
             queue,
             token,
@@ -168,7 +175,7 @@ impl Hub {
         let last = table.leave(&held.peer, held.id);
         if let (true, Ok(permit)) = (last, permit) {
             permit.send(TransportEvent {
-                life: held.life,
+                life: held.incarnation,
                 input: Input::Link(LinkEvent::Down { peer: held.peer }),
             });
         }
@@ -243,9 +250,9 @@ impl Hub {
             return;
         }
         new.edition = old.edition.saturating_add(1);
-        let same_life = new.identity == old.identity;
+        let same_incarnation = new.identity == old.identity;
         self.me.send_replace(Arc::new(new));
-        table.close_links(same_life);
+        table.close_links(same_incarnation);
         table.wake_all();
     }
 

@@ -1,7 +1,7 @@
 //! Accepts connections, within limits that an unauthenticated peer cannot exceed.
 
 use super::attempts::{Accepted, StoreConnection};
-use super::connection::{Connection, run, run_beats};
+use super::connection::{Connection, run, run_heartbeats};
 use super::dialler::{is_driver, is_server_link};
 use super::encryption::Dialler;
 use super::handshake::accept;
@@ -63,7 +63,7 @@ impl Strangers {
     /// silent for longer is evicted. Members that dial at the same time wait for each other.
     async fn place(&mut self, hub: &Hub) {
         loop {
-            self.open.retain(|(one, _)| !one.is_cancelled());
+            self.open.retain(|(token, _)| !token.is_cancelled());
             let Some((oldest, since)) = self
                 .open
                 .front()
@@ -208,7 +208,7 @@ async fn serve_established(
                 let _ = port.accepted.send(accepted).await;
             }
         }
-        Lane::Beat => run_beats(hub, connection, until).await,
+        Lane::Beat => run_heartbeats(hub, connection, until).await,
         Lane::Main => {
             let peer = connection.peer.clone();
             let proved = connection.proved;

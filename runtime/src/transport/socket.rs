@@ -43,8 +43,8 @@ pub(crate) async fn connect(address: &Address, hint: Option<SocketAddr>) -> io::
 }
 
 /// Awaits `work` with a timeout.
-async fn within<T>(most: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let done = timeout(most, work).await;
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let done = timeout(limit, work).await;
     done.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 

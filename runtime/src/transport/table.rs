@@ -34,7 +34,7 @@ struct Dialler {
 }
 
 /// The result of adding a link.
-pub(crate) struct Taken {
+pub(crate) struct Entry {
     /// Its number.
     pub(crate) id: u64,
     /// Whether it is the only open link to that incarnation.
@@ -53,7 +53,7 @@ pub(crate) struct Table {
 impl Table {
     /// Adds a link. The side that opened it considers an older link of the same direction dead, so
     /// that one is closed and replaced without an event.
-    pub(crate) fn enter(&mut self, peer: &Identity, link: Link) -> Taken {
+    pub(crate) fn enter(&mut self, peer: &Identity, link: Link) -> Entry {
         self.last_id = self.last_id.saturating_add(1);
         let id = self.last_id;
         let links = self.links.entry(peer.clone()).or_default();
@@ -68,7 +68,7 @@ impl Table {
             stays
         });
         links.insert(id, link);
-        Taken { id, first }
+        Entry { id, first }
     }
 
     /// Removes a link, and returns whether it was the last one to that incarnation.
@@ -106,11 +106,11 @@ impl Table {
 
     /// Closes all links. Within one incarnation they stay in the table until their tasks report
     /// their end. A new incarnation gets no events about the old one's links.
-    pub(crate) fn close_links(&mut self, same_life: bool) {
+    pub(crate) fn close_links(&mut self, same_incarnation: bool) {
         for link in self.links.values().flat_map(BTreeMap::values) {
             link.token.cancel();
         }
-        if !same_life {
+        if !same_incarnation {
             self.links.clear();
         }
     }
@@ -178,8 +178,8 @@ mod tests {
         (link, receiver)
     }
 
-    fn peer(life: u64) -> Identity {
-        Identity::new(Address::new("h", 1), Incarnation(life))
+    fn peer(incarnation: u64) -> Identity {
+        Identity::new(Address::new("h", 1), Incarnation(incarnation))
     }
 
     #[test]
@@ -225,11 +225,11 @@ mod tests {
     #[test]
     fn old_incarnations_links_end_silently() {
         let mut table = Table::default();
-        let (one, _receiver) = link(Direction::Accepted, true);
-        let token = one.token.clone();
-        let one = table.enter(&peer(1), one);
+        let (accepted, _receiver) = link(Direction::Accepted, true);
+        let token = accepted.token.clone();
+        let accepted = table.enter(&peer(1), accepted);
         table.close_links(false);
-        assert!(token.is_cancelled() && !table.leave(&peer(1), one.id));
+        assert!(token.is_cancelled() && !table.leave(&peer(1), accepted.id));
     }
 
     #[test]

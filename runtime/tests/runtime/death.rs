@@ -44,25 +44,25 @@ fn start(address: &Address, dials: &Address, open_files: &str) -> Child {
 #[tokio::test]
 async fn killed_peer_is_down_then_refused() {
     let victim = Identity::new(free_address(), Incarnation(9));
-    let mut one = Peer::member(identity(1)).await;
-    one.dial(&[&victim]);
+    let mut first = Peer::member(identity(1)).await;
+    first.dial(&[&victim]);
     for round in 0..5 {
         // The small limit leaves no room for high descriptors.
         let mut child = start(
             &victim.address,
-            &one.me.address,
+            &first.me.address,
             [HARD_LIMIT, "32"][round % 2],
         );
-        one.until_link(up(&victim)).await;
+        first.until_link(up(&victim)).await;
         let killed = Instant::now();
         child.kill().unwrap();
-        assert_eq!(one.link().await, down(&victim), "round {round}");
+        assert_eq!(first.link().await, down(&victim), "round {round}");
         let seen = killed.elapsed();
-        assert_eq!(one.link().await, refused(&victim), "round {round}");
+        assert_eq!(first.link().await, refused(&victim), "round {round}");
         let proved = killed.elapsed();
         child.wait().unwrap();
         eprintln!("round {round}: down after {seen:?}, refused after {proved:?}");
-        while let Ok(event) = one.events.try_recv() {
+        while let Ok(event) = first.events.try_recv() {
             assert_eq!(event.input, Input::Link(refused(&victim)));
         }
     }

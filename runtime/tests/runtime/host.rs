@@ -51,7 +51,7 @@ async fn store_operations_are_answered_once() {
     let mut run = run(begin, |_, _, _| {}).await;
     let mut answers = std::collections::BTreeMap::new();
     while answers.len() < 5 {
-        let next = tokio::time::timeout(DEADLINE, run.told.recv()).await;
+        let next = tokio::time::timeout(DEADLINE, run.inputs.recv()).await;
         let (ticket, what) = match next.expect("not answered").unwrap().1 {
             Input::Committed { ticket, outcome } => (ticket.0, format!("{outcome:?}")),
             Input::Read { ticket, outcome } => (ticket.0, format!("{outcome:?}")),
@@ -105,15 +105,15 @@ async fn requests_are_answered_or_dropped() {
     );
     let waits = tokio::time::timeout(Duration::from_millis(30), run.handle.call(call("later")));
     assert!(waits.await.is_err());
-    let mut asked = None;
+    let mut pending = None;
     run.until(|input| match input {
         Input::Command(Command::Call { request, call }) => {
             if call.operation.context_name() == "later" {
-                asked = Some(*request);
+                pending = Some(*request);
             }
             false
         }
-        Input::Command(Command::Forget { request }) => asked == Some(*request),
+        Input::Command(Command::Forget { request }) => pending == Some(*request),
         _ => false,
     })
     .await;
@@ -136,9 +136,9 @@ async fn stop_answers_pending_requests() {
     let run = run(idle, serve).await;
     let handle = run.handle.clone();
     let waiting = tokio::spawn(async move { handle.call(call("later")).await });
-    let mut told = run.told;
+    let mut inputs = run.inputs;
     loop {
-        let next = tokio::time::timeout(DEADLINE, told.recv())
+        let next = tokio::time::timeout(DEADLINE, inputs.recv())
             .await
             .unwrap()
             .unwrap();

@@ -14,32 +14,36 @@ use tokio::sync::mpsc;
 #[tokio::test]
 async fn three_members_exchange_messages() {
     let ids = [identity(1), identity(2), identity(3)];
-    let mut one = Peer::member(ids[0].clone()).await;
-    let mut two = Peer::member(ids[1].clone()).await;
-    let mut three = Peer::member(ids[2].clone()).await;
-    // One and two dial each other; three is dialled by both and dials nobody.
-    one.dial(&[&ids[1], &ids[2]]);
-    two.dial(&[&ids[0], &ids[2]]);
-    for (peer, others) in [(&mut one, [1, 2]), (&mut two, [0, 2]), (&mut three, [0, 1])] {
-        let mut heard = BTreeSet::new();
-        while heard.len() < 2 {
+    let mut first = Peer::member(ids[0].clone()).await;
+    let mut second = Peer::member(ids[1].clone()).await;
+    let mut third = Peer::member(ids[2].clone()).await;
+    // The first two dial each other. The third is dialled by both, and does not dial.
+    first.dial(&[&ids[1], &ids[2]]);
+    second.dial(&[&ids[0], &ids[2]]);
+    for (peer, others) in [
+        (&mut first, [1, 2]),
+        (&mut second, [0, 2]),
+        (&mut third, [0, 1]),
+    ] {
+        let mut received = BTreeSet::new();
+        while received.len() < 2 {
             match peer.link().await {
-                LinkEvent::Up { peer } => assert!(heard.insert(peer), "up twice"),
+                LinkEvent::Up { peer } => assert!(received.insert(peer), "up twice"),
                 other => panic!("{other:?}"),
             }
         }
-        assert_eq!(heard, BTreeSet::from(others.map(|i| ids[i].clone())));
+        assert_eq!(received, BTreeSet::from(others.map(|i| ids[i].clone())));
     }
-    for (from, to) in [(&one, &mut two), (&one, &mut three)] {
+    for (from, to) in [(&first, &mut second), (&first, &mut third)] {
         from.transport.send(&to.me, &hint("there"));
         to.until(&message(&ids[0], "there")).await;
     }
-    for from in [&two, &three] {
+    for from in [&second, &third] {
         from.transport.send(&ids[0], &hint("back"));
     }
     let mut back = BTreeSet::new();
     while back.len() < 2 {
-        if let Input::Message { from, .. } = one.next().await {
+        if let Input::Message { from, .. } = first.next().await {
             back.insert(from);
         }
     }
@@ -60,67 +64,69 @@ async fn driver_is_reached_without_listening() {
 /// The link is reconnected once the cluster is known.
 #[tokio::test]
 async fn only_contacts_pass_without_cluster() {
-    let mut one = Peer::with(config(identity(1))).await;
-    let mut two = Peer::with(config(identity(2))).await;
-    one.dial(&[&two.me]);
-    one.until_link(up(&two.me)).await;
-    two.until_link(up(&one.me)).await;
+    let mut first = Peer::with(config(identity(1))).await;
+    let mut second = Peer::with(config(identity(2))).await;
+    first.dial(&[&second.me]);
+    first.until_link(up(&second.me)).await;
+    second.until_link(up(&first.me)).await;
     let contact = Message::Contact { seeds: "s".into() };
-    one.transport.send(&two.me, &hint("too early"));
-    one.transport.send(&two.me, &contact);
-    let from = one.me.clone();
+    first.transport.send(&second.me, &hint("too early"));
+    first.transport.send(&second.me, &contact);
+    let from = first.me.clone();
     let message = contact.clone();
-    assert_eq!(two.until(&Input::Message { from, message }).await, []);
+    assert_eq!(second.until(&Input::Message { from, message }).await, []);
 
-    one.transport.credentials(credentials());
-    // Two has not read the cluster record. It refuses the link, which is no cause for a warning.
-    one.until_link(down(&two.me)).await;
-    let address = two.me.address.clone();
-    assert_eq!(one.link().await, LinkEvent::Silent { address });
-    two.until_link(down(&one.me)).await;
-    two.transport.credentials(credentials());
-    two.until_link(up(&one.me)).await;
-    two.transport.send(&one.me, &hint("proved"));
-    one.until(&crate::peer::message(&two.me, "proved")).await;
+    first.transport.credentials(credentials());
+    // The second has not read the cluster record. It refuses the link, without a warning.
+    first.until_link(down(&second.me)).await;
+    let address = second.me.address.clone();
+    assert_eq!(first.link().await, LinkEvent::Silent { address });
+    second.until_link(down(&first.me)).await;
+    second.transport.credentials(credentials());
+    second.until_link(up(&first.me)).await;
+    second.transport.send(&first.me, &hint("proved"));
+    first
+        .until(&crate::peer::message(&second.me, "proved"))
+        .await;
 }
 
 #[tokio::test]
 async fn no_dial_before_store_id() {
-    let two = Peer::member(identity(2)).await;
+    let second = Peer::member(identity(2)).await;
     let mut early = config(identity(1));
     early.store_id = None;
-    let mut one = Peer::with(early).await;
-    one.transport.credentials(credentials());
-    one.dial(&[&two.me]);
-    let quiet = tokio::time::timeout(Duration::from_millis(100), one.events.recv()).await;
+    let mut first = Peer::with(early).await;
+    first.transport.credentials(credentials());
+    first.dial(&[&second.me]);
+    let quiet = tokio::time::timeout(Duration::from_millis(100), first.events.recv()).await;
     assert!(quiet.is_err(), "{quiet:?}");
-    one.transport.store_id("store".into());
-    assert_eq!(one.link().await, up(&two.me));
+    first.transport.store_id("store".into());
+    assert_eq!(first.link().await, up(&second.me));
 }
 
 #[tokio::test]
 async fn new_incarnation_is_reported_up() {
-    let mut one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    one.dial(&[&two.me]);
-    one.until_link(up(&two.me)).await;
-    two.until_link(up(&one.me)).await;
-    let old = two.me.clone();
+    let mut first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    first.dial(&[&second.me]);
+    first.until_link(up(&second.me)).await;
+    second.until_link(up(&first.me)).await;
+    let old = second.me.clone();
     let new = Identity::new(old.address.clone(), Incarnation(77));
-    two.transport.identity(new.clone());
-    two.transport.credentials(credentials());
-    one.until_link(down(&old)).await;
+    second.transport.identity(new.clone());
+    second.transport.credentials(credentials());
+    first.until_link(down(&old)).await;
     // Between the two calls it knows no cluster, so a refusal may come first.
-    one.until_link(up(&new)).await;
-    one.transport.send(&new, &hint("hello"));
+    first.until_link(up(&new)).await;
+    first.transport.send(&new, &hint("hello"));
     // Events carry their incarnation, and the new one gets none about the old one's links.
     loop {
-        let event = tokio::time::timeout(DEADLINE, two.events.recv())
+        let event = tokio::time::timeout(DEADLINE, second.events.recv())
             .await
             .unwrap()
             .unwrap();
-        assert_ne!(event.input, Input::Link(down(&one.me)), "{event:?}");
-        if event.input == message(&one.me, "hello") {
+        assert_ne!(event.input, Input::Link(down(&first.me)), "{event:?}");
+        if event.input == message(&first.me, "hello") {
             assert_eq!(event.life, Incarnation(77));
             break;
         }
@@ -129,31 +135,31 @@ async fn new_incarnation_is_reported_up() {
 
 #[tokio::test]
 async fn removed_address_is_disconnected() {
-    let mut one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    one.dial(&[&two.me]);
-    one.until_link(up(&two.me)).await;
-    one.dial(&[]);
-    one.until_link(down(&two.me)).await;
-    two.until_link(down(&one.me)).await;
+    let mut first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    first.dial(&[&second.me]);
+    first.until_link(up(&second.me)).await;
+    first.dial(&[]);
+    first.until_link(down(&second.me)).await;
+    second.until_link(down(&first.me)).await;
     // A dropped transport releases its port, so a dial is refused.
-    let gone = two.me.clone();
-    drop(two);
-    one.dial(&[&gone]);
-    one.until_link(refused(&gone)).await;
+    let gone = second.me.clone();
+    drop(second);
+    first.dial(&[&gone]);
+    first.until_link(refused(&gone)).await;
 }
 
 #[tokio::test]
 async fn graceful_close_flushes_queue() {
-    let mut one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    one.dial(&[&two.me]);
-    one.until_link(up(&two.me)).await;
+    let mut first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    first.dial(&[&second.me]);
+    first.until_link(up(&second.me)).await;
     for i in 0..200 {
-        one.transport.send(&two.me, &hint(&format!("{i}")));
+        first.transport.send(&second.me, &hint(&format!("{i}")));
     }
-    one.transport.close(Duration::from_secs(5)).await;
-    let before = two.until_link(down(&one.me)).await;
+    first.transport.close(Duration::from_secs(5)).await;
+    let before = second.until_link(down(&first.me)).await;
     let messages = before.iter().filter(|i| matches!(i, Input::Message { .. }));
     assert_eq!(messages.count(), 200);
 }
@@ -179,13 +185,13 @@ async fn port_in_use_names_setting() {
 #[tokio::test]
 async fn refused_dials_back_off() {
     let nobody = Identity::new(free_address(), Incarnation(1));
-    let mut one = Peer::member(identity(1)).await;
-    one.dial(&[&nobody]);
-    let mut told = Vec::new();
+    let mut first = Peer::member(identity(1)).await;
+    first.dial(&[&nobody]);
+    let mut times = Vec::new();
     for _ in 0..5 {
-        assert_eq!(one.link().await, refused(&nobody));
-        told.push(std::time::Instant::now());
+        assert_eq!(first.link().await, refused(&nobody));
+        times.push(std::time::Instant::now());
     }
     // The five attempts are 20, 40, 80 and 160 ms apart.
-    assert!(told[4] - told[0] >= Duration::from_millis(300));
+    assert!(times[4] - times[0] >= Duration::from_millis(300));
 }

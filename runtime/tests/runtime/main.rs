@@ -2,8 +2,8 @@
 #![cfg(not(madsim))]
 #![allow(clippy::unwrap_used, reason = "a test fails by its panic")]
 
-mod beats;
 mod death;
+mod heartbeats;
 mod host;
 mod links;
 mod peer;

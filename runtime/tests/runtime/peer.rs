@@ -39,8 +39,8 @@ pub(crate) fn credentials() -> Option<Credentials> {
     })
 }
 
-pub(crate) fn identity(life: u64) -> Identity {
-    Identity::new(free_address(), Incarnation(life))
+pub(crate) fn identity(incarnation: u64) -> Identity {
+    Identity::new(free_address(), Incarnation(incarnation))
 }
 
 pub(crate) fn hint(text: &str) -> Message {
@@ -98,7 +98,7 @@ impl Peer {
         let at = std::panic::Location::caller();
         async move {
             let next = tokio::time::timeout(DEADLINE, self.events.recv()).await;
-            next.unwrap_or_else(|_| panic!("{at}: nothing was told"))
+            next.unwrap_or_else(|_| panic!("{at}: no event"))
                 .unwrap()
                 .input
         }

@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 /// A process that reports its inputs and follows the test's script.
 pub(crate) struct Script {
     pub(crate) me: Identity,
-    pub(crate) told: mpsc::UnboundedSender<(Time, Input)>,
+    pub(crate) inputs: mpsc::UnboundedSender<(Time, Input)>,
     pub(crate) react: fn(&mut Self, Time, &Input),
     pub(crate) outputs: VecDeque<Output>,
     /// When its process started: a moment after its clock did.
@@ -43,13 +43,16 @@ impl Script {
 
 impl Decider for Script {
     fn handle(&mut self, now: Time, input: Input) {
-        assert!(self.outputs.is_empty(), "told before it was drained");
+        assert!(
+            self.outputs.is_empty(),
+            "an input before the outputs were drained"
+        );
         if input == Input::Timeout {
             assert!(self.wake.is_some_and(|wake| wake <= now), "woken early");
             self.wake = None;
         }
         (self.react)(self, now, &input);
-        let _ = self.told.send((now, input));
+        let _ = self.inputs.send((now, input));
     }
 
     fn poll_output(&mut self) -> Option<Output> {
@@ -83,7 +86,7 @@ impl Decider for Script {
 #[derive(Default)]
 struct Store {
     watches: AtomicUsize,
-    asked: AtomicUsize,
+    id_requests: AtomicUsize,
 }
 
 #[async_trait]
@@ -108,17 +111,20 @@ impl MetaDataDao for Store {
     async fn watch(&self) -> Changes {
         // The first watch ends at once, the second one lasts.
         let first = self.watches.fetch_add(1, Ordering::SeqCst) == 0;
-        let one = tokio_stream::once(Change::Everything);
+        let everything = tokio_stream::once(Change::Everything);
         if first {
-            Box::pin(one)
+            Box::pin(everything)
         } else {
-            Box::pin(tokio_stream::StreamExt::chain(one, tokio_stream::pending()))
+            Box::pin(tokio_stream::StreamExt::chain(
+                everything,
+                tokio_stream::pending(),
+            ))
         }
     }
 
     async fn store_id(&self) -> Option<String> {
         // Unavailable at the first request.
-        (self.asked.fetch_add(1, Ordering::SeqCst) > 0).then(|| "store".into())
+        (self.id_requests.fetch_add(1, Ordering::SeqCst) > 0).then(|| "store".into())
     }
 }
 
@@ -141,17 +147,17 @@ impl Launcher for Starter {
 pub(crate) struct Run {
     pub(crate) handle: HostHandle,
     pub(crate) task: JoinHandle<StopReason>,
-    pub(crate) told: mpsc::UnboundedReceiver<(Time, Input)>,
+    pub(crate) inputs: mpsc::UnboundedReceiver<(Time, Input)>,
     pub(crate) address: Address,
 }
 
 pub(crate) async fn run(begin: fn(&mut Script), react: fn(&mut Script, Time, &Input)) -> Run {
     let address = free_address();
-    let (sender, told) = mpsc::unbounded_channel();
+    let (sender, inputs) = mpsc::unbounded_channel();
     let make = move |me, born| {
         let mut script = Script {
             me,
-            told: sender.clone(),
+            inputs: sender.clone(),
             react,
             outputs: VecDeque::new(),
             born,
@@ -175,7 +181,7 @@ pub(crate) async fn run(begin: fn(&mut Script), react: fn(&mut Script, Time, &In
     Run {
         handle,
         task,
-        told,
+        inputs,
         address,
     }
 }
@@ -184,8 +190,8 @@ impl Run {
     /// Waits for a matching input, and returns its time.
     pub(crate) async fn until(&mut self, mut wanted: impl FnMut(&Input) -> bool) -> Time {
         loop {
-            let next = tokio::time::timeout(DEADLINE, self.told.recv()).await;
-            let (now, input) = next.expect("not told").unwrap();
+            let next = tokio::time::timeout(DEADLINE, self.inputs.recv()).await;
+            let (now, input) = next.expect("no such input").unwrap();
             if wanted(&input) {
                 return now;
             }

@@ -12,16 +12,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 async fn rejection(mut change: impl FnMut(&mut TransportConfig, &mut Credentials)) -> String {
-    let two = Peer::member(identity(2)).await;
+    let second = Peer::member(identity(2)).await;
     let mut ours = config(identity(1));
     let mut proof = credentials().unwrap();
     change(&mut ours, &mut proof);
-    let mut one = Peer::with(ours).await;
-    one.transport.credentials(Some(proof));
-    one.dial(&[&two.me]);
-    match one.link().await {
+    let mut first = Peer::with(ours).await;
+    first.transport.credentials(Some(proof));
+    first.dial(&[&second.me]);
+    match first.link().await {
         LinkEvent::Rejected { address, reason } => {
-            assert_eq!(address, two.me.address);
+            assert_eq!(address, second.me.address);
             reason
         }
         other => panic!("{other:?}"),
@@ -62,9 +62,9 @@ async fn garbage_closes_only_its_connection() {
             .expect("left open");
         assert!(answer.len() < 200);
     }
-    let mut two = Peer::member(identity(2)).await;
-    two.dial(&[&server.me]);
-    server.until_link(up(&two.me)).await;
+    let mut second = Peer::member(identity(2)).await;
+    second.dial(&[&server.me]);
+    server.until_link(up(&second.me)).await;
 }
 
 /// Other peers are served meanwhile.
@@ -80,9 +80,9 @@ async fn silent_peer_times_out() {
     for _ in 0..60 {
         mute.push(TcpStream::connect(&target).await.unwrap());
     }
-    let mut two = Peer::member(identity(2)).await;
-    two.dial(&[&server.me]);
-    server.until_link(up(&two.me)).await;
+    let mut second = Peer::member(identity(2)).await;
+    second.dial(&[&server.me]);
+    server.until_link(up(&second.me)).await;
     assert!(
         began.elapsed() < Duration::from_secs(2),
         "waited for the mute"
@@ -130,10 +130,10 @@ async fn silent_listener_proves_nothing() {
         doyen_core::identity::Address::new("127.0.0.1", port),
         Incarnation(1),
     );
-    let mut one = Peer::member(identity(1)).await;
-    one.dial(&[&mute]);
+    let mut first = Peer::member(identity(1)).await;
+    first.dial(&[&mute]);
     // The kernel accepts for it; the handshake times out.
-    assert_eq!(one.link().await, silent(&mute));
+    assert_eq!(first.link().await, silent(&mute));
     drop(listener);
 }
 
@@ -149,9 +149,9 @@ async fn other_protocol_is_rejected() {
     });
     let address = doyen_core::identity::Address::new("127.0.0.1", port);
     let other = Identity::new(address, Incarnation(1));
-    let mut one = Peer::member(identity(1)).await;
-    one.dial(&[&other]);
-    let event = one.link().await;
+    let mut first = Peer::member(identity(1)).await;
+    first.dial(&[&other]);
+    let event = first.link().await;
     let LinkEvent::Rejected { reason, .. } = &event else {
         panic!("{event:?}")
     };
@@ -160,41 +160,42 @@ async fn other_protocol_is_rejected() {
 
 #[tokio::test]
 async fn lagging_peer_is_disconnected() {
-    let mut one = Peer::member(identity(1)).await;
+    let mut first = Peer::member(identity(1)).await;
     let two_me = identity(2);
-    // Two's host does not read: its inbox of one is full at once, so its reader waits.
+    // The second host does not read: its inbox of one is full at once, so its reader waits.
     let (sender, mut events) = tokio::sync::mpsc::channel(1);
-    let two = doyen_runtime::transport::Transport::bind(config(two_me.clone()), sender)
+    let second = doyen_runtime::transport::Transport::bind(config(two_me.clone()), sender)
         .await
         .unwrap();
-    two.credentials(credentials());
-    one.dial(&[&two_me]);
-    one.until_link(up(&two_me)).await;
+    second.credentials(credentials());
+    first.dial(&[&two_me]);
+    first.until_link(up(&two_me)).await;
     let long = "x".repeat(200);
     let deadline = Instant::now() + DEADLINE;
     let mut sent = 0;
-    while one.events.is_empty() {
+    while first.events.is_empty() {
         assert!(Instant::now() < deadline, "never disconnected");
-        one.transport.send(&two_me, &hint(&long));
+        first.transport.send(&two_me, &hint(&long));
         sent += 1;
         tokio::task::yield_now().await;
     }
     assert!(sent > 256, "after {sent}");
-    assert_eq!(one.link().await, down(&two_me));
-    // Once two reads again, it is linked again.
+    assert_eq!(first.link().await, down(&two_me));
+    // Once the second reads again, it is linked again.
     tokio::spawn(async move { while events.recv().await.is_some() {} });
-    one.until_link(up(&two_me)).await;
+    first.until_link(up(&two_me)).await;
 }
 
 #[tokio::test]
 async fn oversized_message_keeps_the_link() {
-    let mut one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    one.dial(&[&two.me]);
-    one.until_link(up(&two.me)).await;
-    one.transport
-        .send(&two.me, &hint(&"x".repeat(FRAME_BYTES_MAX + 1)));
-    one.transport.send(&two.me, &hint("short"));
-    let before = two.until(&message(&one.me, "short")).await;
-    assert_eq!(before, [doyen_core::input::Input::Link(up(&one.me))]);
+    let mut first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    first.dial(&[&second.me]);
+    first.until_link(up(&second.me)).await;
+    first
+        .transport
+        .send(&second.me, &hint(&"x".repeat(FRAME_BYTES_MAX + 1)));
+    first.transport.send(&second.me, &hint("short"));
+    let before = second.until(&message(&first.me, "short")).await;
+    assert_eq!(before, [doyen_core::input::Input::Link(up(&first.me))]);
 }

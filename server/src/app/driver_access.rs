@@ -44,8 +44,8 @@ impl DriverStores {
         let cluster = ClusterId::new(args.cluster.clone());
         let times = config.cluster.core.times();
         let Some(secret) = secret else {
-            let heeded = Heeded::new(&cluster, &attempt.context);
-            let stores = Stores::open_for(heeded, &config.settings(), &args.data_dir)?;
+            let filter = Heeded::new(&cluster, &attempt.context);
+            let stores = Stores::open_for(filter, &config.settings(), &args.data_dir)?;
             return Ok(Self {
                 metadata: stores.metadata,
                 binaries: stores.binaries,

@@ -9,7 +9,6 @@ mod connection_limit;
 mod driver;
 mod driver_access;
 mod headroom;
-mod heeded;
 mod import;
 mod incarnation;
 mod lost_drivers;
@@ -20,6 +19,7 @@ mod request_thread;
 mod server;
 mod stores;
 mod tasks;
+mod watch_filter;
 mod watermark;
 
 pub use args::{DriverArgs, KeeperArgs, StoreArgs};

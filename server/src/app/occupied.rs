@@ -70,8 +70,8 @@ async fn check(store: &dyn MetaDataDao, folders: &dyn FolderList) -> Bootstrap {
         ReadOutcome::Failed { .. } => return Bootstrap::Unchecked,
     }
     let top = Layout::clusters();
-    let listed = timeout(LIST_TIMEOUT, folders.subfolders(&top)).await;
-    match listed.unwrap_or_else(|late| Err(late.into())) {
+    let listing = timeout(LIST_TIMEOUT, folders.subfolders(&top)).await;
+    match listing.unwrap_or_else(|late| Err(late.into())) {
         Ok(all) => query
             .folders
             .extend(all.into_iter().filter(|root| root.is_in(&top))),

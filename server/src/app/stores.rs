@@ -1,6 +1,6 @@
 //! The stores that the settings name, opened alike for servers and drivers.
 
-use super::heeded::HeededStore;
+use super::watch_filter::FilteredStore;
 use crate::admin::stores::{History, Rollback, backend};
 use doyen_config::{BinaryKind, Settings};
 use doyen_core::jobs::driver::Heeded;
@@ -65,17 +65,17 @@ impl Stores {
     /// Like [`Self::open`], for a driver, which gets only the changes that pass its filter: a busy
     /// store has thousands of changes a second, and a host may have many drivers.
     pub(super) fn open_for(
-        heeded: Heeded,
+        filter: Heeded,
         settings: &Settings,
         data_dir: &Path,
     ) -> Result<Self, Failure> {
         let watched = Watched::Part {
-            records: heeded.watched(),
-            folder: heeded.jobs().clone(),
+            records: filter.watched(),
+            folder: filter.jobs().clone(),
         };
         let stores = Self::open_with(settings, data_dir, Probing::Off, watched)?;
         let store = stores.metadata;
-        let metadata = Arc::new(HeededStore { store, heeded });
+        let metadata = Arc::new(FilteredStore { store, filter });
         Ok(Self { metadata, ..stores })
     }
 }

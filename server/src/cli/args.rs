@@ -183,10 +183,10 @@ pub(crate) enum Verb {
     Store(StoreArgs),
     /// List the members of the cluster and the singleton holder
     #[command(after_help = MEMBERS_EXAMPLES)]
-    Members(AskArgs),
+    Members(ClusterArgs),
     /// Ask a server to leave the cluster gracefully and exit
     #[command(after_help = LEAVE_EXAMPLES)]
-    Leave(AskArgs),
+    Leave(ClusterArgs),
     /// Validate a configuration, or list all keys
     #[command(subcommand, after_help = CONFIG_EXAMPLES)]
     Config(ConfigVerb),
@@ -269,7 +269,7 @@ pub(crate) struct JsonArgs {
 
 /// Arguments of verbs that ask a server.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct AskArgs {
+pub(crate) struct ClusterArgs {
     /// Print the server's JSON response instead of text
     #[arg(long)]
     pub json: bool,

@@ -130,14 +130,14 @@ struct Unfinished {
     /// Which of the contexts that were running start again, without their jobs; supervised are
     /// those with a restart policy
     #[arg(long, value_enum, value_name = "WHICH", default_value = "supervised")]
-    start_contexts: Which,
+    start_contexts: ContextChoice,
     /// Deliver the callbacks that were pending, instead of cancelling them
     #[arg(long)]
     send_callbacks: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Which {
+enum ContextChoice {
     None,
     Supervised,
     All,
@@ -146,9 +146,9 @@ enum Which {
 impl Unfinished {
     const fn contexts(&self) -> StartContexts {
         match self.start_contexts {
-            Which::None => StartContexts::None,
-            Which::Supervised => StartContexts::Supervised,
-            Which::All => StartContexts::All,
+            ContextChoice::None => StartContexts::None,
+            ContextChoice::Supervised => StartContexts::Supervised,
+            ContextChoice::All => StartContexts::All,
         }
     }
 

@@ -1,6 +1,6 @@
 //! `doyen members` and `doyen leave`: requests to a running server.
 
-use super::args::AskArgs;
+use super::args::ClusterArgs;
 use super::client::drain::Drain;
 use super::client::output;
 use crate::client::error::Error;
@@ -25,7 +25,7 @@ struct Drained {
 }
 
 /// Shows who is in the cluster.
-pub(super) fn members(args: &AskArgs) -> ExitCode {
+pub(super) fn members(args: &ClusterArgs) -> ExitCode {
     run(args, async |client| {
         let response = client.call(&Request::get(&["cluster"])).await?;
         if args.json {
@@ -40,7 +40,7 @@ pub(super) fn members(args: &AskArgs) -> ExitCode {
 }
 
 /// Asks a server to leave.
-pub(super) fn leave(args: &AskArgs) -> ExitCode {
+pub(super) fn leave(args: &ClusterArgs) -> ExitCode {
     run(args, async |client| {
         let [server] = client.servers() else {
             let reason = "`leave` stops one server: name it with a single --url";
@@ -59,7 +59,7 @@ pub(super) fn leave(args: &AskArgs) -> ExitCode {
 }
 
 /// Scripts use these two as probes, so they do not retry unless asked, and every failure is 1.
-fn run(args: &AskArgs, work: impl AsyncFnOnce(&Client) -> Result<(), Error>) -> ExitCode {
+fn run(args: &ClusterArgs, work: impl AsyncFnOnce(&Client) -> Result<(), Error>) -> ExitCode {
     match with_client(&args.connection, Duration::ZERO, work) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(exit::FAILED, &error),

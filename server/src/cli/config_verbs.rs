@@ -17,9 +17,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Timeout of one request to HDFS; a check makes at most two.
-const ASKED_FOR: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of the whole check.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer keys and values are cut in tables; `--json` has them whole.
 const CELL_MAX: usize = 300;
 
@@ -61,7 +61,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if !args.skip_host_checks
         && let Some(BinaryKind::Hdfs(options)) = settings.map(|settings| settings.binaries)
     {
-        report.notes.extend(out_of_reach(options));
+        report.notes.extend(hdfs_outage(options));
     }
     if args.json {
         let mut value = json!(report);
@@ -83,21 +83,21 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
 }
 
 /// Why HDFS is unavailable from this host now. A server would start, and wait for it.
-fn out_of_reach(mut options: HdfsOptions) -> Option<String> {
-    options.call_timeout = ASKED_FOR;
+fn hdfs_outage(mut options: HdfsOptions) -> Option<String> {
+    options.call_timeout = REQUEST_TIMEOUT;
     // On a thread that may be left behind: the Kerberos library blocks it for a minute if a KDC hangs.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .ok()?;
-    let asked = runtime.spawn(hdfs::ask(options));
-    let asked = runtime.block_on(async { timeout(ANSWERED_WITHIN, asked).await });
+    let probe = runtime.spawn(hdfs::ask(options));
+    let probe = runtime.block_on(async { timeout(CHECK_TIMEOUT, probe).await });
     runtime.shutdown_background();
-    let why = match asked {
+    let why = match probe {
         Ok(answer) => answer.ok()?.err()?,
         Err(_) => format!(
-            "no answer within {ANSWERED_WITHIN:?}; check that the KDC named in krb5.conf \
+            "no answer within {CHECK_TIMEOUT:?}; check that the KDC named in krb5.conf \
              (KRB5_CONFIG) is running"
         ),
     };
@@ -139,15 +139,15 @@ pub(super) fn for_people(report: &Report, file: Option<&Path>, all: bool, width:
     ] {
         let rows = list
             .iter()
-            .map(|one| [one.key.clone(), one.reason.clone(), place(&one.place)]);
+            .map(|entry| [entry.key.clone(), entry.reason.clone(), place(&entry.place)]);
         parts.push(section(title, &["key", "why", "position"], rows, width));
     }
-    let rows = report.unknown.iter().map(|one| {
-        let hint = one
+    let rows = report.unknown.iter().map(|entry| {
+        let hint = entry
             .hint
             .as_ref()
             .map_or_else(String::new, |hint| format!("{hint}?"));
-        [one.key.clone(), hint, place(&one.place)]
+        [entry.key.clone(), hint, place(&entry.place)]
     });
     parts.push(section(
         "Unknown",

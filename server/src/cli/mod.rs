@@ -119,7 +119,7 @@ fn log_of(verb: &Verb) -> Box<dyn Write + Send> {
 fn allow_connections() {
     const FILES: u64 = 65_536;
     let mut limit = getrlimit(Resource::Nofile);
-    let wanted = limit.maximum.map_or(FILES, |most| most.min(FILES));
+    let wanted = limit.maximum.map_or(FILES, |max| max.min(FILES));
     if limit.current.is_some_and(|now| now < wanted) {
         limit.current = Some(wanted);
         if let Err(error) = setrlimit(Resource::Nofile, limit) {

@@ -64,11 +64,11 @@ pub(crate) fn listen(target: SocketAddr, backlog: u32) -> io::Result<TcpListener
 }
 
 /// Runs work on a dedicated thread with its own event loop.
-pub(crate) struct Aside {
+pub(crate) struct DedicatedThread {
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-impl Aside {
+impl DedicatedThread {
     /// Starts the thread.
     ///
     /// # Errors
@@ -94,7 +94,7 @@ impl Aside {
     }
 }
 
-impl Drop for Aside {
+impl Drop for DedicatedThread {
     /// Joins the thread. The owner must have signalled it to stop.
     fn drop(&mut self) {
         if let Some(thread) = self.thread.take() {

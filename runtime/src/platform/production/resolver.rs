@@ -30,10 +30,10 @@ const SLOW_AFTER: Duration = Duration::from_secs(2);
 const NAMES_MAX: usize = 512;
 
 /// For the hosts of the site. A connection may break after months, so addresses do not expire.
-pub static SITE_NAMES: Resolver = Resolver::new(ask_system, Duration::MAX);
+pub static SITE_NAMES: Resolver = Resolver::new(query_system, Duration::MAX);
 /// For hosts that users name. They cannot displace the site's, and an old address, which may be
 /// a stranger's by now, is not used.
-pub static USER_NAMES: Resolver = Resolver::new(ask_system, Duration::from_secs(60));
+pub static USER_NAMES: Resolver = Resolver::new(query_system, Duration::from_secs(60));
 
 type Answer = Result<Vec<SocketAddr>, Failure>;
 
@@ -44,7 +44,7 @@ struct Failure {
     is_temporary: bool,
 }
 
-fn ask_system(host: &str) -> Answer {
+fn query_system(host: &str) -> Answer {
     let found = (host, 0).to_socket_addrs();
     found.map(Iterator::collect).map_err(|error| {
         let text = error.to_string();
@@ -149,15 +149,15 @@ impl fmt::Display for LookupProblem {
 
 /// The look-ups of a process.
 pub struct Resolver {
-    ask: fn(&str) -> Answer,
+    query: fn(&str) -> Answer,
     address_age_max: Duration,
     names: Mutex<BTreeMap<String, watch::Sender<Name>>>,
 }
 
 impl Resolver {
-    const fn new(ask: fn(&str) -> Answer, address_age_max: Duration) -> Self {
+    const fn new(query: fn(&str) -> Answer, address_age_max: Duration) -> Self {
         Self {
-            ask,
+            query,
             address_age_max,
             names: Mutex::new(BTreeMap::new()),
         }
@@ -301,13 +301,13 @@ impl Resolver {
         let is_due = !known.has_finished_within(REUSE_FOR);
         if is_due && known.running_since.is_none() {
             name.send_modify(|name| name.running_since = Some(Instant::now()));
-            let ask = self.ask;
+            let query = self.query;
             let host = host.to_owned();
             let shared = name.clone();
             let spawned = thread::Builder::new()
                 .name("look-up".to_owned())
                 .spawn(move || {
-                    let answer = ask(&host);
+                    let answer = query(&host);
                     shared.send_modify(|name| name.finish(answer));
                 });
             if let Err(error) = spawned {
@@ -348,12 +348,12 @@ mod tests {
     async fn slow_look_up_serves_old_addresses() {
         static ANSWER: Barrier = Barrier::new(2);
         static CALLS: AtomicU8 = AtomicU8::new(0);
-        let ask = |_: &str| {
+        let query = |_: &str| {
             let call = CALLS.fetch_add(1, Ordering::SeqCst);
             ANSWER.wait();
             Ok(address(call))
         };
-        let resolver = Resolver::new(ask, Duration::MAX);
+        let resolver = Resolver::new(query, Duration::MAX);
         let answer = async || {
             let mut changes = resolver.start("a").unwrap();
             ANSWER.wait();
@@ -390,13 +390,13 @@ mod tests {
 
     #[tokio::test]
     async fn vanished_name_reported_once_used() {
-        let ask = |_: &str| {
+        let query = |_: &str| {
             Err(Failure {
                 message: "not known".to_owned(),
                 is_temporary: false,
             })
         };
-        let resolver = Resolver::new(ask, Duration::MAX);
+        let resolver = Resolver::new(query, Duration::MAX);
         resolver.adopt([("a".to_owned(), (RECENT, address(1)))].into());
         resolver.measure("a").await.unwrap_err();
         assert!(resolver.problems().is_empty());
@@ -406,11 +406,11 @@ mod tests {
 
     #[tokio::test]
     async fn old_name_awaits_its_look_up() {
-        let ask = |_: &str| {
+        let query = |_: &str| {
             thread::sleep(REFRESH_TIMEOUT * 2);
             Ok(address(2))
         };
-        let resolver = Resolver::new(ask, Duration::MAX);
+        let resolver = Resolver::new(query, Duration::MAX);
         let mut old = Name::default();
         old.finish(Ok(address(1)));
         old.last.as_mut().unwrap().at -= RECENT;
@@ -425,13 +425,13 @@ mod tests {
 
     #[tokio::test]
     async fn age_limit_covers_inherited_addresses() {
-        let ask = |_: &str| {
+        let query = |_: &str| {
             Err(Failure {
                 message: "no answer".to_owned(),
                 is_temporary: true,
             })
         };
-        let [server, driver] = [(); 2].map(|()| Resolver::new(ask, Duration::MAX));
+        let [server, driver] = [(); 2].map(|()| Resolver::new(query, Duration::MAX));
         server.adopt([("a".to_owned(), (RECENT * 2, address(1)))].into());
         driver.adopt(server.known());
         assert_eq!(driver.look_up("a", 1).await.unwrap(), address(1));

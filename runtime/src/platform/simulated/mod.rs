@@ -41,7 +41,7 @@ pub(crate) use madsim::task::yield_now;
 pub(crate) use sockets::{
     CloseFirst, TcpListener, TcpStream, is_abandoned, is_outdated, listen, lookup_host, tune,
 };
-pub(crate) use tasks::{Aside, Id, JoinSet, consume_budget, spawn};
+pub(crate) use tasks::{DedicatedThread, Id, JoinSet, consume_budget, spawn};
 pub(crate) use timers::Alarm;
 
 /// What the clock of the current task's machine reads.

@@ -87,8 +87,8 @@ impl Net {
     }
 
     /// Resets every path to its default.
-    pub fn mend(&self) {
-        self.with(|state| state.paths.mend());
+    pub fn repair(&self) {
+        self.with(|state| state.paths.repair());
     }
 
     /// Reports that a node's process has died. Its kernel closes its sockets before any other

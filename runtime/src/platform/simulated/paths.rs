@@ -95,7 +95,7 @@ impl Paths {
     }
 
     /// Resets every path to its default.
-    pub(super) fn mend(&mut self) {
+    pub(super) fn repair(&mut self) {
         for (path, _) in self.paths.values_mut() {
             *path = Path::default();
         }

@@ -15,7 +15,7 @@ pub(super) enum Event {
     /// A SYN reaches the machine that was dialled.
     Syn(ConnectionId),
     /// The dialler's kernel retransmits the SYN, for the n-th time.
-    SynAgain(ConnectionId, u32),
+    SynRetry(ConnectionId, u32),
     /// The SYN-ACK reaches the dialler, which is then connected.
     SynAck(ConnectionId),
     /// A refusal reaches the dialler.

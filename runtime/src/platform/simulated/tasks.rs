@@ -104,9 +104,9 @@ pub(crate) async fn consume_budget() {
 }
 
 /// Stands for a dedicated thread. It is a task, since a simulated process has unlimited processors.
-pub(crate) struct Aside;
+pub(crate) struct DedicatedThread;
 
-impl Aside {
+impl DedicatedThread {
     /// Starts the task. Never fails.
     #[expect(clippy::unnecessary_wraps, reason = "production's may fail")]
     pub(crate) fn start(

@@ -76,7 +76,7 @@ pub(super) struct End {
     pub(super) writer: Option<Waker>,
     pub(super) tuning: Option<Tuning>,
     /// When the last packet from the peer's machine arrived.
-    pub(super) heard: u64,
+    pub(super) last_received: u64,
     /// Written and not acknowledged: the bytes from `acknowledged` on.
     pub(super) out: VecDeque<u8>,
     pub(super) acknowledged: u64,
@@ -111,7 +111,7 @@ impl End {
             reader: None,
             writer: None,
             tuning: None,
-            heard: now,
+            last_received: now,
             out: VecDeque::new(),
             acknowledged: 0,
             next: 0,

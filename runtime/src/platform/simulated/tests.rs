@@ -55,8 +55,8 @@ impl World {
         self.set("b", "a", Passage::Cut);
     }
 
-    fn mend(&self) {
-        self.net.mend();
+    fn repair(&self) {
+        self.net.repair();
     }
 
     fn kill(&self, node: &NodeHandle) {
@@ -110,8 +110,8 @@ async fn read(half: &mut OwnedReadHalf) -> io::Result<Vec<u8>> {
     Ok(buffer)
 }
 
-async fn read_within(half: &mut OwnedReadHalf, bound: Duration) -> Option<io::Result<Vec<u8>>> {
-    timeout(bound, read(half)).await.ok()
+async fn read_within(half: &mut OwnedReadHalf, limit: Duration) -> Option<io::Result<Vec<u8>>> {
+    timeout(limit, read(half)).await.ok()
 }
 
 fn kind<T>(result: io::Result<T>) -> Option<ErrorKind> {
@@ -152,7 +152,7 @@ fn dial_is_refused_or_hangs() {
             world.set(from, to, Passage::Cut);
             let hung = world.on(&world.a, async { timeout(ms(900), dial()).await });
             assert!(hung.await.is_err(), "{from} {to}");
-            world.mend();
+            world.repair();
         }
         world.set("a", "b", Passage::Reject);
         let rejected = world.on(&world.a, dial()).await;
@@ -168,7 +168,7 @@ fn hung_dial_connects_after_repair() {
         let began = world.at();
         let dialling = world.a.spawn(dial());
         sleep(ms(1_500)).await;
-        world.mend();
+        world.repair();
         dialling.await.expect("lives").expect("answered");
         // The SYN is retransmitted after 1 and 3 s.
         let took = world.at().saturating_sub(began);
@@ -189,9 +189,11 @@ fn partition_hides_a_killed_process() {
         world.cut();
         world.kill(&world.b);
         assert!(read_within(&mut reader, ms(2_000)).await.is_none());
-        world.mend();
+        world.repair();
         // The dead process's kernel retransmits the FIN, as for any closed socket.
-        let end = read_within(&mut reader, ms(2_000)).await.expect("is told");
+        let end = read_within(&mut reader, ms(2_000))
+            .await
+            .expect("the FIN arrives");
         assert_eq!(end.expect("an end in order"), b"");
     });
 }
@@ -245,7 +247,7 @@ fn only_long_partition_breaks_connection() {
         let began = world.at();
         writer.write_all(b"one").await.expect("taken");
         sleep(ms(1_000)).await;
-        world.mend();
+        world.repair();
         assert_eq!(read(&mut reader).await.expect("comes"), b"one");
         // Sent again after 200, 600 and 1,400 ms.
         let took = world.at().saturating_sub(began);
@@ -259,7 +261,7 @@ fn only_long_partition_breaks_connection() {
         let took = world.at().saturating_sub(began);
         assert!(took >= ms(5_000) && took < ms(5_010), "{took:?}");
         // The other side had nothing unacknowledged, so it notices only when it sends a probe.
-        world.mend();
+        world.repair();
         let late = read_within(&mut reader, ms(8_000)).await.expect("asks");
         assert_eq!(kind(late), Some(ErrorKind::ConnectionReset));
     });

@@ -24,16 +24,16 @@ const AT_ONCE: usize = 8;
 ///
 /// If the store violates the contract.
 pub async fn check_binaries(make: impl Fn() -> Arc<dyn BinaryDao>) {
-    let one = make();
+    let client = make();
     let other = make();
     let run = format!("{:016x}", random());
-    check_large_object_is_streamed(&*one, &*other, &format!("large-{run}")).await;
-    check_failed_content_leaves_nothing(&*one, &format!("failed-{run}")).await;
-    check_existing_object_is_left(&*one, &*other, &format!("existing-{run}")).await;
-    check_list_and_delete(&*one, &*other, &run).await;
-    check_pages(&*one, &*other, &run).await;
-    check_odd_names(&*one, &run).await;
-    check_concurrent_puts(&one, &other, &format!("race-{run}")).await;
+    check_large_object_is_streamed(&*client, &*other, &format!("large-{run}")).await;
+    check_failed_content_leaves_nothing(&*client, &format!("failed-{run}")).await;
+    check_existing_object_is_left(&*client, &*other, &format!("existing-{run}")).await;
+    check_list_and_delete(&*client, &*other, &run).await;
+    check_pages(&*client, &*other, &run).await;
+    check_odd_names(&*client, &run).await;
+    check_concurrent_puts(&client, &other, &format!("race-{run}")).await;
 }
 
 /// A piece of content that reports when it is dropped.
@@ -58,7 +58,7 @@ fn byte_of(piece: usize) -> u8 {
     u8::try_from(piece % 251).unwrap_or(0)
 }
 
-async fn check_large_object_is_streamed(one: &dyn BinaryDao, other: &dyn BinaryDao, name: &str) {
+async fn check_large_object_is_streamed(client: &dyn BinaryDao, other: &dyn BinaryDao, name: &str) {
     let alive = Arc::new(AtomicUsize::new(0));
     let pieces = (0..PIECES).map(move |index| {
         let now = alive.fetch_add(1, Ordering::SeqCst) + 1;
@@ -70,7 +70,7 @@ async fn check_large_object_is_streamed(one: &dyn BinaryDao, other: &dyn BinaryD
         let alive = alive.clone();
         Ok(Bytes::from_owner(Piece { bytes, alive }))
     });
-    let put = one.put(name, stream::iter(pieces).boxed()).await;
+    let put = client.put(name, stream::iter(pieces).boxed()).await;
     let size = u64::try_from(PIECES * PIECE).unwrap_or(0);
     assert!(
         matches!(put, Ok(stored) if stored == size),
@@ -87,7 +87,7 @@ async fn check_large_object_is_streamed(one: &dyn BinaryDao, other: &dyn BinaryD
         }
     }
     assert_eq!(at, PIECES * PIECE, "length of `{name}`");
-    deleted(one, name).await;
+    deleted(client, name).await;
 }
 
 async fn check_failed_content_leaves_nothing(dao: &dyn BinaryDao, name: &str) {
@@ -99,7 +99,7 @@ async fn check_failed_content_leaves_nothing(dao: &dyn BinaryDao, name: &str) {
     let said = matches!(&put, Err(BinaryError::Content(why)) if why == "the upload broke off");
     assert!(said, "the error of the content is handed on: {put:?}");
     assert!(
-        !listed(dao).await.contains(&name.to_owned()),
+        !object_names(dao).await.contains(&name.to_owned()),
         "`{name}` is listed"
     );
     missing(dao, name).await;
@@ -110,14 +110,14 @@ async fn check_failed_content_leaves_nothing(dao: &dyn BinaryDao, name: &str) {
 
 /// With more objects than fit on a page, each is on exactly one page, with its age, and is deleted
 /// only when old enough.
-async fn check_pages(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
+async fn check_pages(client: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     const HOUR: Duration = Duration::from_secs(3_600);
     let wanted: BTreeSet<String> = (0..=OBJECTS_PAGE_MAX)
         .map(|n| format!("page-{run}-{n}"))
         .collect();
     let at_once = || stream::iter(&wanted);
     at_once()
-        .for_each_concurrent(AT_ONCE, |name| stored(one, name, "x"))
+        .for_each_concurrent(AT_ONCE, |name| stored(client, name, "x"))
         .await;
     let mut found = Vec::new();
     let mut after = None;
@@ -148,7 +148,7 @@ async fn check_pages(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     assert!(oldest < Some(HOUR), "objects are of now: {oldest:?}");
     at_once()
         .for_each_concurrent(AT_ONCE, |name| async move {
-            let young = one.delete_older(name, HOUR).await;
+            let young = client.delete_older(name, HOUR).await;
             assert!(matches!(young, Ok(false)), "`{name}` is young: {young:?}");
         })
         .await;
@@ -159,7 +159,7 @@ async fn check_pages(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     at_once()
         .for_each_concurrent(AT_ONCE, |name| async move {
             for goes in [true, false] {
-                let gone = one.delete_older(name, Duration::ZERO).await;
+                let gone = client.delete_older(name, Duration::ZERO).await;
                 assert!(
                     gone.as_ref().is_ok_and(|gone| *gone == goes),
                     "`{name}`: {gone:?}"
@@ -170,36 +170,36 @@ async fn check_pages(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     missing(other, wanted.first().map_or("", String::as_str)).await;
 }
 
-async fn check_existing_object_is_left(one: &dyn BinaryDao, other: &dyn BinaryDao, name: &str) {
-    stored(one, name, "first").await;
+async fn check_existing_object_is_left(client: &dyn BinaryDao, other: &dyn BinaryDao, name: &str) {
+    stored(client, name, "first").await;
     let put = other.put(name, content("second one")).await;
     assert!(matches!(put, Ok(5)), "the size of what is there: {put:?}");
     assert_eq!(
-        text(one, name).await,
+        text(client, name).await,
         "first",
         "an existing object was replaced"
     );
-    deleted(one, name).await;
+    deleted(client, name).await;
 }
 
-async fn check_list_and_delete(one: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
+async fn check_list_and_delete(client: &dyn BinaryDao, other: &dyn BinaryDao, run: &str) {
     let names = ["a", "b", "c"].map(|name| format!("{name}-{run}"));
     for name in &names {
-        stored(one, name, name).await;
+        stored(client, name, name).await;
     }
-    let mut found = listed(other).await;
+    let mut found = object_names(other).await;
     found.retain(|name| name.ends_with(run));
     found.sort();
     assert_eq!(found, names);
     for _ in 0..2 {
         deleted(other, &names[1]).await;
     }
-    missing(one, &names[1]).await;
-    assert_eq!(text(one, &names[0]).await, names[0]);
-    stored(one, &names[1], "").await;
-    assert_eq!(text(one, &names[1]).await, "", "an empty object");
+    missing(client, &names[1]).await;
+    assert_eq!(text(client, &names[0]).await, names[0]);
+    stored(client, &names[1], "").await;
+    assert_eq!(text(client, &names[1]).await, "", "an empty object");
     for name in &names {
-        deleted(one, name).await;
+        deleted(client, name).await;
     }
 }
 
@@ -218,7 +218,7 @@ async fn check_odd_names(dao: &dyn BinaryDao, run: &str) {
     for name in &names {
         stored(dao, name, name).await;
     }
-    let found = listed(dao).await;
+    let found = object_names(dao).await;
     for name in &names {
         assert!(found.contains(name), "`{name}` is not listed");
         assert_eq!(text(dao, name).await, *name);
@@ -226,11 +226,15 @@ async fn check_odd_names(dao: &dyn BinaryDao, run: &str) {
     }
 }
 
-async fn check_concurrent_puts(one: &Arc<dyn BinaryDao>, other: &Arc<dyn BinaryDao>, name: &str) {
+async fn check_concurrent_puts(
+    client: &Arc<dyn BinaryDao>,
+    other: &Arc<dyn BinaryDao>,
+    name: &str,
+) {
     let racers: Vec<_> = (0..8)
         .map(|index| {
             let dao = if index % 2 == 0 {
-                one.clone()
+                client.clone()
             } else {
                 other.clone()
             };
@@ -246,14 +250,14 @@ async fn check_concurrent_puts(one: &Arc<dyn BinaryDao>, other: &Arc<dyn BinaryD
             "one of several puts at once: {put:?}"
         );
     }
-    let found = text(&**one, name).await;
+    let found = text(&**client, name).await;
     let first = found.get(..1).unwrap_or_default();
     assert_eq!(
         found,
         first.repeat(100_000),
         "an object of several writers is mixed"
     );
-    deleted(&**one, name).await;
+    deleted(&**client, name).await;
 }
 
 fn content(text: &str) -> Content {
@@ -288,7 +292,7 @@ async fn missing(dao: &dyn BinaryDao, name: &str) {
     }
 }
 
-async fn listed(dao: &dyn BinaryDao) -> Vec<String> {
+async fn object_names(dao: &dyn BinaryDao) -> Vec<String> {
     let names = dao.list().await;
     names.unwrap_or_else(|e| panic!("list: {e}"))
 }

@@ -10,11 +10,11 @@ use doyen_core::store::transaction::{
 async fn not_sent(dao: &Dao, transaction: Transaction) {
     let outcome = dao.commit(transaction).await;
     let CommitOutcome::NotSent { reason } = outcome else {
-        panic!("{outcome:?} of a transaction over the bound");
+        panic!("{outcome:?} of a transaction over the limit");
     };
     assert!(
         reason.contains("bound"),
-        "the reason names the bound: {reason}"
+        "the reason names the limit: {reason}"
     );
 }
 
@@ -106,19 +106,19 @@ pub(super) async fn check_pages(dao: &Dao) {
     let found = pages(dao, query).await;
     let names: Vec<Vec<&str>> = found
         .iter()
-        .map(|one| one.records.keys().map(Key::name).collect())
+        .map(|page| page.records.keys().map(Key::name).collect())
         .collect();
     // In order of keys: `few` is before `some`, which is before `somewhere`.
     let wanted: [&[&str]; 3] = [&["one", "a", "a-b", "somewhere"], &["b", "c"], &["d", "ä"]];
     assert_eq!(names, wanted, "pages come in order, each record once");
-    let more: Vec<bool> = found.iter().map(|one| one.more.contains(&some)).collect();
+    let more: Vec<bool> = found.iter().map(|page| page.more.contains(&some)).collect();
     assert_eq!(more, [true, true, false], "the last page says so");
-    assert!(found.iter().all(|one| one.more.len() <= 1));
+    assert!(found.iter().all(|page| page.more.len() <= 1));
     let last = Query::default().with_last_page(some.clone(), 2);
     let found = pages(dao, last.with_last_page(few, 2)).await;
     let names: Vec<Vec<&str>> = found
         .iter()
-        .map(|one| one.records.keys().map(Key::name).collect())
+        .map(|page| page.records.keys().map(Key::name).collect())
         .collect();
     let wanted: [&[&str]; 3] = [&["one", "d", "ä"], &["b", "c"], &["a", "a-b"]];
     assert_eq!(names, wanted, "the last pages come first");
@@ -154,7 +154,7 @@ pub(super) async fn check_a_page_ends_early(dao: &Dao) {
     let found = pages(dao, query.with_page(light.clone(), 1_000)).await;
     let heavies: Vec<usize> = found
         .iter()
-        .map(|one| one.in_folder(&heavy).count())
+        .map(|page| page.in_folder(&heavy).count())
         .collect();
     let at_once = PAGES_BYTES_MAX / (text.len() + 2);
     assert_eq!(
@@ -162,6 +162,9 @@ pub(super) async fn check_a_page_ends_early(dao: &Dao) {
         [at_once, CHILDREN - at_once],
         "pages end at their bytes"
     );
-    let lights: usize = found.iter().map(|one| one.in_folder(&light).count()).sum();
+    let lights: usize = found
+        .iter()
+        .map(|page| page.in_folder(&light).count())
+        .sum();
     assert_eq!(lights, 1, "and what waited behind them comes");
 }

@@ -1,7 +1,7 @@
 //! Under any fault, every reported outcome is true, and watchers learn that they missed events
 //! (rules W4, B1).
 
-use super::watch::{next, told};
+use super::watch::{expect_event, next};
 use super::{Dao, Scratch, committed};
 use crate::platform::{sleep, timeout};
 use doyen_core::store::key::Key;
@@ -48,10 +48,10 @@ pub async fn check_faults(make: impl Fn() -> Dao, disturb: impl Future<Output = 
     let mut writes = Vec::new();
     let mut disturb = pin!(disturb);
     loop {
-        let one = pin!(write(&writer, &at, writes.len()));
-        match select(&mut disturb, one).await {
-            Either::Left(((), one)) => {
-                writes.push(one.await);
+        let writing = pin!(write(&writer, &at, writes.len()));
+        match select(&mut disturb, writing).await {
+            Either::Left(((), writing)) => {
+                writes.push(writing.await);
                 break;
             }
             Either::Right((done, _)) => writes.push(done),
@@ -76,7 +76,7 @@ pub async fn check_faults(make: impl Fn() -> Dao, disturb: impl Future<Output = 
     while timeout(QUIET, changes.next()).await.is_ok() {}
     let last = at.key("last");
     committed(&writer, at.transaction().create(last.clone(), "1".into())).await;
-    told(&mut changes, &last).await;
+    expect_event(&mut changes, &last).await;
     for some in writes.chunks(AT_ONCE) {
         are_true(&watcher, some).await;
     }
@@ -117,7 +117,7 @@ async fn are_true(dao: &Dao, writes: &[Write]) {
         };
         assert!(
             is_true,
-            "{id:?} was told {outcome:?}, and `{key}` is of {by:?}"
+            "{id:?} was reported as {outcome:?}, and `{key}` is of {by:?}"
         );
     }
 }

@@ -129,11 +129,11 @@ pub(super) async fn check_folders(dao: &Dao) {
         .with_folder(folder.clone())
         .with_folder(at.key("no-folder"));
     let found = snapshot(dao, query).await;
-    let listed: Vec<_> = found
+    let children: Vec<_> = found
         .in_folder(&folder)
         .map(|(key, _)| key.name())
         .collect();
-    assert_eq!(listed, ["a", "b", "c"], "direct children only, in order");
+    assert_eq!(children, ["a", "b", "c"], "direct children only, in order");
     assert_eq!(found.records.len(), 4, "nothing else is in the answer");
 }
 
@@ -206,15 +206,15 @@ pub(super) async fn check_stamps_and_writers(dao: &Dao) {
     );
 }
 
-pub(super) async fn check_read_your_writes(one: &Dao, other: &Dao) {
+pub(super) async fn check_read_your_writes(client: &Dao, other: &Dao) {
     let at = Scratch::new("reads");
     let key = at.key("a");
-    committed(one, at.transaction().create(key.clone(), "0".into())).await;
+    committed(client, at.transaction().create(key.clone(), "0".into())).await;
     for number in 0..50 {
         let (writer, reader) = if number % 2 == 0 {
-            (one, other)
+            (client, other)
         } else {
-            (other, one)
+            (other, client)
         };
         let text = format!("{}", number + 1);
         let put = at
@@ -229,8 +229,8 @@ pub(super) async fn check_read_your_writes(one: &Dao, other: &Dao) {
     }
 }
 
-pub(super) async fn check_store_id(one: &Dao, other: &Dao) {
-    let id = one.store_id().await;
+pub(super) async fn check_store_id(client: &Dao, other: &Dao) {
+    let id = client.store_id().await;
     assert!(
         id.as_ref().is_some_and(|id| !id.is_empty()),
         "a store has an id"

@@ -32,30 +32,30 @@ type Dao = Arc<dyn MetaDataDao>;
 ///
 /// If the store violates the contract.
 pub async fn check_metadata(make: impl Fn() -> Arc<dyn MetaDataDao>) {
-    let one = make();
+    let client = make();
     let other = make();
-    metadata::check_guards(&one).await;
-    metadata::check_absence(&one).await;
-    metadata::check_versions_start_over(&one).await;
-    reused_names::check_late_commits(&one).await;
-    metadata::check_all_or_nothing(&one).await;
-    metadata::check_later_operations_see_earlier_ones(&one).await;
-    metadata::check_folders(&one).await;
-    metadata::check_odd_names(&one).await;
-    metadata::check_stamps_and_writers(&one).await;
-    metadata::check_read_your_writes(&one, &other).await;
-    metadata::check_store_id(&one, &other).await;
-    metadata::check_outcomes_at_once(&one).await;
-    bounds::check_bytes(&one).await;
-    bounds::check_operations(&one).await;
-    bounds::check_large_folder(&one).await;
-    bounds::check_pages(&one).await;
-    bounds::check_a_page_ends_early(&one).await;
-    watch::check_changes_of_others_are_told(&one, &other).await;
-    watch::check_every_watcher_is_told(&one, &other).await;
+    metadata::check_guards(&client).await;
+    metadata::check_absence(&client).await;
+    metadata::check_versions_start_over(&client).await;
+    reused_names::check_late_commits(&client).await;
+    metadata::check_all_or_nothing(&client).await;
+    metadata::check_later_operations_see_earlier_ones(&client).await;
+    metadata::check_folders(&client).await;
+    metadata::check_odd_names(&client).await;
+    metadata::check_stamps_and_writers(&client).await;
+    metadata::check_read_your_writes(&client, &other).await;
+    metadata::check_store_id(&client, &other).await;
+    metadata::check_outcomes_at_once(&client).await;
+    bounds::check_bytes(&client).await;
+    bounds::check_operations(&client).await;
+    bounds::check_large_folder(&client).await;
+    bounds::check_pages(&client).await;
+    bounds::check_a_page_ends_early(&client).await;
+    watch::check_changes_of_others(&client, &other).await;
+    watch::check_every_watcher(&client, &other).await;
     let clients: Vec<_> = (0..8).map(|_| make()).collect();
     metadata::check_compare_and_set(&clients).await;
-    differential::check_against_model(&one).await;
+    differential::check_against_model(&client).await;
 }
 
 /// A random number, for names that no other run uses.

@@ -20,17 +20,17 @@ pub(super) async fn next(changes: &mut Changes, why: &str) -> Change {
 }
 
 /// Waits for the event of this record; events may be merged into "everything".
-pub(super) async fn told(changes: &mut Changes, key: &Key) {
+pub(super) async fn expect_event(changes: &mut Changes, key: &Key) {
     let is_it = |change: &Change| match change {
         Change::Everything => true,
         Change::Record(changed) => changed == key,
     };
-    let told = async { while !is_it(&next(changes, key.as_str()).await) {} };
-    let told = timeout(EVENT, told).await;
-    assert!(told.is_ok(), "no event of `{key}` within {EVENT:?}");
+    let arrival = async { while !is_it(&next(changes, key.as_str()).await) {} };
+    let arrival = timeout(EVENT, arrival).await;
+    assert!(arrival.is_ok(), "no event of `{key}` within {EVENT:?}");
 }
 
-pub(super) async fn check_changes_of_others_are_told(one: &Dao, other: &Dao) {
+pub(super) async fn check_changes_of_others(client: &Dao, other: &Dao) {
     let at = Scratch::new("watch");
     let mut changes = other.watch().await;
     let first = next(&mut changes, "the first event").await;
@@ -42,8 +42,8 @@ pub(super) async fn check_changes_of_others_are_told(one: &Dao, other: &Dao) {
             at.transaction().put(key.clone(), "2".into(), Version(0)),
             at.transaction().delete(key.clone(), Version(1)),
         ] {
-            committed(one, step).await;
-            told(&mut changes, &key).await;
+            committed(client, step).await;
+            expect_event(&mut changes, &key).await;
         }
     }
     let b = at.key("b");
@@ -52,7 +52,7 @@ pub(super) async fn check_changes_of_others_are_told(one: &Dao, other: &Dao) {
         .transaction()
         .create(b.clone(), "1".into())
         .create(c.clone(), "1".into());
-    committed(one, both).await;
+    committed(client, both).await;
     // In any order, or merged.
     let mut waiting = vec![b, c];
     while !waiting.is_empty() {
@@ -63,17 +63,17 @@ pub(super) async fn check_changes_of_others_are_told(one: &Dao, other: &Dao) {
     }
 }
 
-pub(super) async fn check_every_watcher_is_told(one: &Dao, other: &Dao) {
+pub(super) async fn check_every_watcher(client: &Dao, other: &Dao) {
     let at = Scratch::new("watchers");
     let mut watchers = Vec::new();
-    for dao in [one, one, other] {
+    for dao in [client, client, other] {
         let mut changes = dao.watch().await;
         next(&mut changes, "the first event").await;
         watchers.push(changes);
     }
     let key = at.key("a");
-    committed(one, at.transaction().create(key.clone(), "1".into())).await;
+    committed(client, at.transaction().create(key.clone(), "1".into())).await;
     for changes in &mut watchers {
-        told(changes, &key).await;
+        expect_event(changes, &key).await;
     }
 }

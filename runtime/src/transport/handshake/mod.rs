@@ -82,12 +82,12 @@ async fn send<W: AsyncWrite + Unpin>(
 }
 
 /// Both halves of a connection during its handshake.
-struct Talk<R, W> {
+struct Exchange<R, W> {
     reader: FramedRead<R, LengthDelimitedCodec>,
     writer: W,
 }
 
-impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Talk<R, W> {
+impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Exchange<R, W> {
     async fn send(&mut self, preface: bool, frame: &Frame) -> Result<(), Failure> {
         send(&mut self.writer, preface, frame.encode_to_vec()).await
     }
@@ -202,25 +202,25 @@ where
     // read.
     let sent = send(&mut writer, true, our_bytes.clone()).await;
     let version = read_preface(&mut read).await?;
-    let mut talk = Talk {
+    let mut exchange = Exchange {
         reader: FramedRead::new(read, codec(HANDSHAKE_FRAME_BYTES_MAX)),
         writer,
     };
     if let Err(failure) = check_version(me, version) {
         // Another version sends its reason in the one frame that all versions share.
-        return match talk.receive().await {
+        return match exchange.receive().await {
             Err(said @ Failure::Rejected(_)) => Err(said),
             _ => Err(failure),
         };
     }
-    let (theirs, their_bytes) = talk.receive_hello().await?;
+    let (theirs, their_bytes) = exchange.receive_hello().await?;
     sent?;
     let checked = check(&ours, &theirs)
         .and_then(|()| theirs.identity())
         .and_then(|peer| check_dialled_as(&address.to_string(), &peer).map(|()| peer));
     let peer = match checked {
         Ok(peer) => peer,
-        Err(failure) => return Err(talk.refuse(false, failure).await),
+        Err(failure) => return Err(exchange.refuse(false, failure).await),
     };
     let secret = me.credentials.as_ref().map(|c| &c.secret);
     let proof = secret.map(|s| prove(s, Prover::Dialler, &our_bytes, &their_bytes));
@@ -228,13 +228,13 @@ where
         proof: Some(proof.unwrap_or_default()),
         ..Frame::default()
     };
-    talk.send(false, &frame).await?;
-    let proof = talk.receive_proof().await?;
+    exchange.send(false, &frame).await?;
+    let proof = exchange.receive_proof().await?;
     if secret.is_some_and(|s| !verify(s, Prover::Acceptor, &our_bytes, &their_bytes, &proof)) {
         let failure = unproved(me, &peer);
-        return Err(talk.refuse(false, failure).await);
+        return Err(exchange.refuse(false, failure).await);
     }
-    Ok(established(talk, me, peer, lane))
+    Ok(established(exchange, me, peer, lane))
 }
 
 /// The acceptor's side.
@@ -247,25 +247,25 @@ where
     W: AsyncWrite + Unpin,
 {
     let version = read_preface(&mut read).await?;
-    let mut talk = Talk {
+    let mut exchange = Exchange {
         reader: FramedRead::new(read, codec(HANDSHAKE_FRAME_BYTES_MAX)),
         writer,
     };
     if let Err(failure) = check_version(me, version) {
-        return Err(talk.refuse(true, failure).await);
+        return Err(exchange.refuse(true, failure).await);
     }
-    let (theirs, their_bytes) = talk.receive_hello().await?;
+    let (theirs, their_bytes) = exchange.receive_hello().await?;
     let (ours, lane, peer) = match welcome(me, &theirs) {
         Ok(welcome) => welcome,
-        Err(failure) => return Err(talk.refuse(true, failure).await),
+        Err(failure) => return Err(exchange.refuse(true, failure).await),
     };
     let frame = Frame {
         hello: Some(ours),
         ..Frame::default()
     };
     let our_bytes = frame.encode_to_vec();
-    talk.send(true, &frame).await?;
-    let proof = talk.receive_proof().await?;
+    exchange.send(true, &frame).await?;
+    let proof = exchange.receive_proof().await?;
     let attempt = theirs.attempt();
     let secret = me.credentials.as_ref().map(|cluster| match &attempt {
         Some(attempt) => attempt_secret(&cluster.secret, attempt),
@@ -274,17 +274,17 @@ where
     let secret = secret.as_ref();
     if secret.is_some_and(|s| !verify(s, Prover::Dialler, &their_bytes, &our_bytes, &proof)) {
         let failure = unproved(me, &peer);
-        return Err(talk.refuse(false, failure).await);
+        return Err(exchange.refuse(false, failure).await);
     }
     let proof = secret.map(|s| prove(s, Prover::Acceptor, &their_bytes, &our_bytes));
     let frame = Frame {
         proof: Some(proof.unwrap_or_default()),
         ..Frame::default()
     };
-    talk.send(false, &frame).await?;
+    exchange.send(false, &frame).await?;
     Ok(Established {
         attempt,
-        ..established(talk, me, peer, lane)
+        ..established(exchange, me, peer, lane)
     })
 }
 
@@ -325,12 +325,17 @@ fn unproved(me: &Me, peer: &Identity) -> Failure {
     ))
 }
 
-fn established<R, W>(talk: Talk<R, W>, me: &Me, peer: Identity, lane: Lane) -> Established<R, W> {
-    let mut reader = talk.reader;
+fn established<R, W>(
+    exchange: Exchange<R, W>,
+    me: &Me,
+    peer: Identity,
+    lane: Lane,
+) -> Established<R, W> {
+    let mut reader = exchange.reader;
     reader.decoder_mut().set_max_frame_length(FRAME_BYTES_MAX);
     Established {
         reader,
-        writer: talk.writer,
+        writer: exchange.writer,
         peer,
         lane,
         proved: me.credentials.is_some(),

@@ -68,12 +68,12 @@ async fn members_authenticate_both_ways() {
 
 #[tokio::test]
 async fn unproved_link_excludes_heartbeats() {
-    let one = with(1, |me| me.credentials = None);
-    let two = with(2, |me| me.credentials = None);
-    let (dialled, accepted) = shake(&one, &two, Lane::Main).await;
-    assert_eq!(dialled.unwrap(), (two.identity.clone(), false));
-    assert_eq!(accepted.unwrap(), (one.identity.clone(), false));
-    let (dialled, _) = shake(&one, &two, Lane::Beat).await;
+    let first = with(1, |me| me.credentials = None);
+    let second = with(2, |me| me.credentials = None);
+    let (dialled, accepted) = shake(&first, &second, Lane::Main).await;
+    assert_eq!(dialled.unwrap(), (second.identity.clone(), false));
+    assert_eq!(accepted.unwrap(), (first.identity.clone(), false));
+    let (dialled, _) = shake(&first, &second, Lane::Beat).await;
     assert_eq!(
         dialled.unwrap_err().to_string(),
         "h:2#0000000000000002 knows no cluster yet and accepts no heartbeats"

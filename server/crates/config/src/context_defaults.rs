@@ -53,7 +53,7 @@ pub(super) fn of(values: &Values) -> Value {
     for pointer in PATHS {
         let paths: Vec<&mut Value> = match settings.pointer_mut(pointer) {
             Some(Value::Array(paths)) => paths.iter_mut().collect(),
-            one => one.into_iter().collect(),
+            single => single.into_iter().collect(),
         };
         for path in paths {
             if let Value::String(path) = path {

@@ -86,7 +86,7 @@ fn any_mutation() -> impl Strategy<Value = Mutation> {
         2 => (at(), at(), times()).prop_map(|(from, to, n)| Mutation::Repeat(from, to, n)),
         6 => (at(), pieces, many).prop_map(|(at, piece, n)| Mutation::Insert(at, piece, n)),
         2 => (at(), at()).prop_map(|(at, from)| Mutation::Splice(at, from)),
-        2 => (at(), at()).prop_map(|(one, two)| Mutation::Swap(one, two)),
+        2 => (at(), at()).prop_map(|(first, second)| Mutation::Swap(first, second)),
     ]
 }
 
@@ -127,10 +127,10 @@ fn mutate(text: &mut String, mutation: &Mutation, other: &str) {
             text.truncate(place(at, text));
             text.push_str(&other[place(from, other)..]);
         }
-        Mutation::Swap(one, two) => {
+        Mutation::Swap(first, second) => {
             let mut lines: Vec<&str> = text.split('\n').collect();
             let count = lines.len();
-            lines.swap(one.index(count), two.index(count));
+            lines.swap(first.index(count), second.index(count));
             *text = lines.join("\n");
         }
     }
@@ -166,7 +166,7 @@ fn check_report(report: &Report) -> Result<(), TestCaseError> {
         short(&error.message)?;
         prop_assert!(error.place.is_some() || error.key.is_some(), "{}", error);
     }
-    let unknown = report.unknown.iter().map(|one| &one.key);
+    let unknown = report.unknown.iter().map(|unknown| &unknown.key);
     unknown
         .chain(&report.notes)
         .try_for_each(|text| short(text))
@@ -195,8 +195,8 @@ fn run_all() {
     let snippet = || select(SNIPPETS.to_vec());
     let mutations = prop::collection::vec(any_mutation(), 1..5);
     let taken = std::cell::Cell::new([0, 0]);
-    let outcome = runner.run(&(snippet(), snippet(), mutations), |(one, other, all)| {
-        let mut text = one.to_owned();
+    let outcome = runner.run(&(snippet(), snippet(), mutations), |(first, other, all)| {
+        let mut text = first.to_owned();
         for mutation in &all {
             mutate(&mut text, mutation, other);
         }

@@ -135,8 +135,8 @@ pub struct Report {
 impl Report {
     /// Shortens long texts of the configuration in the findings.
     pub(super) fn cut(&mut self) {
-        let messages = self.errors.iter_mut().map(|one| &mut one.message);
-        let keys = self.unknown.iter_mut().map(|one| &mut one.key);
+        let messages = self.errors.iter_mut().map(|entry| &mut entry.message);
+        let keys = self.unknown.iter_mut().map(|entry| &mut entry.key);
         for text in messages.chain(keys).chain(&mut self.notes) {
             *text = cut(std::mem::take(text));
         }
@@ -158,21 +158,23 @@ impl Report {
     /// Everything but errors and values, one line each: what a server logs as warnings at start.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let unknown = self.unknown.iter().map(|one| match &one.hint {
+        let unknown = self.unknown.iter().map(|entry| match &entry.hint {
             Some(hint) => format!(
                 "{}: unknown key {}; did you mean {hint}?",
-                one.place, one.key
+                entry.place, entry.key
             ),
-            None => format!("{}: unknown key {}", one.place, one.key),
+            None => format!("{}: unknown key {}", entry.place, entry.key),
         });
-        let ignored = self
-            .without_effect
-            .iter()
-            .map(|one| format!("{}: {} has no effect: {}", one.place, one.key, one.reason));
-        let later = self.not_built.iter().map(|one| {
+        let ignored = self.without_effect.iter().map(|entry| {
+            format!(
+                "{}: {} has no effect: {}",
+                entry.place, entry.key, entry.reason
+            )
+        });
+        let later = self.not_built.iter().map(|entry| {
             format!(
                 "{}: {} is not supported yet: {}",
-                one.place, one.key, one.reason
+                entry.place, entry.key, entry.reason
             )
         });
         let notes = self.notes.iter().cloned();

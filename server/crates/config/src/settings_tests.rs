@@ -338,7 +338,7 @@ fn unknown_keys_are_not_fatal() {
     let unknown: Vec<_> = report
         .unknown
         .iter()
-        .map(|one| (one.key.as_str(), one.hint.as_deref()))
+        .map(|entry| (entry.key.as_str(), entry.hint.as_deref()))
         .collect();
     assert_eq!(
         unknown,
@@ -350,7 +350,7 @@ fn unknown_keys_are_not_fatal() {
     let ignored: Vec<_> = report
         .without_effect
         .iter()
-        .map(|one| one.key.as_str())
+        .map(|entry| entry.key.as_str())
         .collect();
     assert_eq!(
         ignored,
@@ -383,7 +383,7 @@ fn ha_document_placeholders_are_named() {
     let messages: Vec<_> = report
         .errors
         .iter()
-        .map(|one| one.message.as_str())
+        .map(|entry| entry.message.as_str())
         .collect();
     assert_eq!(
         messages,
@@ -403,7 +403,7 @@ fn the_complete_example_is_understood() {
     let keys: Vec<_> = report
         .errors
         .iter()
-        .filter_map(|one| one.key.as_deref())
+        .filter_map(|entry| entry.key.as_deref())
         .collect();
     assert_eq!(keys, [""; 0], "cluster mode is accepted");
     assert!(report.unknown.is_empty(), "{:?}", report.unknown);

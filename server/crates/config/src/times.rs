@@ -44,12 +44,12 @@ pub(super) fn core(
 /// Rule E8: a server keeps confirming a driver until it detects that both are partitioned from the
 /// holder, and its last report of that driver to the holder may be a tenth of `driver-lost-after` older.
 fn warn_of_two_drivers(context: &mut Context<'_>, times: &Times) {
-    let least = times.unreachable_after().saturating_mul(10);
-    if times.driver_lost_after < least {
-        let least = show_duration(least);
+    let min = times.unreachable_after().saturating_mul(10);
+    if times.driver_lost_after < min {
+        let min = show_duration(min);
         let what = format!(
             "a partitioned driver may briefly keep running after it is declared lost: set at least \
-             10 × doyen.times.unreachable-after ({least})"
+             10 × doyen.times.unreachable-after ({min})"
         );
         context.note("doyen.times.driver-lost-after", &what);
     }
@@ -163,7 +163,7 @@ mod tests {
                 3,
             ),
         ] {
-            let set: Vec<String> = set.iter().map(|&one| one.to_owned()).collect();
+            let set: Vec<String> = set.iter().map(|&setting| setting.to_owned()).collect();
             let (settings, _) = Settings::load_with(None, &set).unwrap();
             let detection = settings.core.times().unreachable_after();
             assert_eq!(detection, Duration::from_secs(seconds), "{set:?}");

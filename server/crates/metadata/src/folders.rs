@@ -32,8 +32,8 @@ impl FolderList for EmbeddedFolders {
         let data_dir = self.0.clone();
         let folder = folder.clone();
         let list = move || embedded::listing::folders(&data_dir, &folder);
-        let listed = tokio::task::spawn_blocking(list).await;
-        listed?
+        let result = tokio::task::spawn_blocking(list).await;
+        result?
     }
 }
 
@@ -57,9 +57,9 @@ impl FolderList for PostgresFolders {
                 .await
                 .map_err(anyhow::Error::msg)?,
         };
-        let listed = postgres::listing::folders_through(&connection, folder).await;
-        *kept = listed.is_ok().then_some(connection);
-        listed.map_err(anyhow::Error::msg)
+        let result = postgres::listing::folders_through(&connection, folder).await;
+        *kept = result.is_ok().then_some(connection);
+        result.map_err(anyhow::Error::msg)
     }
 
     async fn release(&self) {

@@ -24,10 +24,10 @@ use tokio_stream::wrappers::BroadcastStream;
 /// also sends that when it connects, so the stream starts with it if the store is already
 /// connected. The subscription comes before that check: a duplicate is harmless, a missed change is
 /// not.
-fn watch(changes: &broadcast::Sender<Change>, is_here: impl FnOnce() -> bool) -> Changes {
+fn watch(changes: &broadcast::Sender<Change>, is_connected: impl FnOnce() -> bool) -> Changes {
     let events = BroadcastStream::new(changes.subscribe());
     let events = events.map(|event| event.unwrap_or(Change::Everything));
-    let first = is_here().then_some(Change::Everything);
+    let first = is_connected().then_some(Change::Everything);
     stream::iter(first).chain(events).boxed()
 }
 

@@ -25,10 +25,10 @@ const EVENTS_MAX: usize = 1024;
 /// How long one dial may take.
 const DIAL_MAX: Duration = Duration::from_secs(10);
 /// Operations in flight, unless the session has a [`Concurrency`]. More wait for their turn.
-const CALLS_MAX: usize = 32;
+const OPERATIONS_MAX: usize = 32;
 /// Extra operations in flight for heartbeats and leases, which do not wait for the others (rule
 /// A6).
-const URGENT_CALLS_MAX: usize = 4;
+const URGENT_OPERATIONS_MAX: usize = 4;
 /// A response may be missing for this many further timeouts, as long as others arrive.
 const LATE_TIMEOUTS_MAX: u32 = 4;
 /// Between two dials.
@@ -168,7 +168,7 @@ impl<S: Session> Linked<S> {
         let (read_turns, commit_turns) = match session.concurrency() {
             Some(Concurrency { reads, commits }) => (turns(reads), turns(commits)),
             None => {
-                let shared = turns(CALLS_MAX);
+                let shared = turns(OPERATIONS_MAX);
                 (Arc::clone(&shared), shared)
             }
         };
@@ -178,7 +178,7 @@ impl<S: Session> Linked<S> {
             responses: AtomicU64::new(0),
             read_turns,
             commit_turns,
-            urgent_turns: turns(URGENT_CALLS_MAX),
+            urgent_turns: turns(URGENT_OPERATIONS_MAX),
         }
     }
 
@@ -191,10 +191,10 @@ impl<S: Session> Linked<S> {
     }
 
     /// Awaits an operation that has timed out, and abandons the session if it stays silent.
-    async fn await_late(&self, mut operation: impl Future + Unpin, bound: Duration) {
+    async fn await_late(&self, mut operation: impl Future + Unpin, store_timeout: Duration) {
         for _ in 0..LATE_TIMEOUTS_MAX {
             let responses = self.responses.load(Ordering::Relaxed);
-            let has_ended = timeout(bound, &mut operation).await.is_ok();
+            let has_ended = timeout(store_timeout, &mut operation).await.is_ok();
             if self.responses.load(Ordering::Relaxed) == responses {
                 break;
             }
@@ -211,7 +211,7 @@ impl<S: Session> Linked<S> {
 struct InFlight<S: Session, T: Send + 'static> {
     on: Arc<Linked<S>>,
     deadline: Instant,
-    bound: Duration,
+    store_timeout: Duration,
     unfinished: Option<(BoxFuture<'static, T>, OwnedSemaphorePermit)>,
 }
 
@@ -223,11 +223,13 @@ impl<S: Session, T: Send + 'static> Drop for InFlight<S, T> {
         {
             let on = Arc::clone(&self.on);
             let Self {
-                deadline, bound, ..
+                deadline,
+                store_timeout,
+                ..
             } = *self;
             runtime.spawn(async move {
                 if timeout_at(deadline, &mut operation).await.is_err() {
-                    on.await_late(operation, bound).await;
+                    on.await_late(operation, store_timeout).await;
                 }
                 drop(turn);
             });
@@ -248,7 +250,7 @@ pub struct Line<S> {
     rollback: state::Receiver<Option<String>>,
     changes: broadcast::Sender<Change>,
     refusal: Refusal,
-    bound: Duration,
+    store_timeout: Duration,
     name: &'static str,
 }
 
@@ -256,18 +258,18 @@ impl<S: Session> Line<S> {
     /// Starts to connect, and reconnects until this is dropped. Must be called on a tokio runtime
     /// with time and I/O. Returns before the store is connected.
     pub fn open<D: Dial<Session = S>>(dial: D) -> Self {
-        let (tell, state) = state::channel(Err(LineError::NotConnectedYet { store: D::NAME }));
+        let (sender, state) = state::channel(Err(LineError::NotConnectedYet { store: D::NAME }));
         let changes = broadcast::Sender::new(EVENTS_MAX);
-        let bound = dial.store_call();
+        let store_timeout = dial.store_call();
         let (rolled_back, rollback) = state::channel(None);
-        let connected = stay_connected(dial, tell, changes.clone());
+        let connected = stay_connected(dial, sender, changes.clone());
         tokio::spawn(async move { rolled_back.send(connected.await) });
         Self {
             state,
             rollback,
             changes,
             refusal: Refusal::new(D::NAME),
-            bound,
+            store_timeout,
             name: D::NAME,
         }
     }
@@ -294,7 +296,7 @@ impl<S: Session> Line<S> {
     /// Waits for the session, up to the timeout.
     async fn linked(&self) -> State<S> {
         let mut state = self.state.clone();
-        let _ = timeout(self.bound, state.wait_for(Result::is_ok)).await;
+        let _ = timeout(self.store_timeout, state.wait_for(Result::is_ok)).await;
         state.borrow().clone()
     }
 
@@ -311,7 +313,7 @@ impl<S: Session> Line<S> {
         if is_urgent && let Ok(turn) = Arc::clone(&on.urgent_turns).try_acquire_owned() {
             return Ok((on, turn));
         }
-        match timeout(self.bound / 2, Arc::clone(turns).acquire_owned()).await {
+        match timeout(self.store_timeout / 2, Arc::clone(turns).acquire_owned()).await {
             Ok(Ok(turn)) => Ok((on, turn)),
             _ => Err(LineError::Overloaded { store: self.name }),
         }
@@ -342,11 +344,11 @@ impl<S: Session> Line<S> {
         turn: OwnedSemaphorePermit,
         operation: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, LineError> {
-        let deadline = Instant::now() + self.bound;
+        let deadline = Instant::now() + self.store_timeout;
         let mut guard = InFlight {
             on,
             deadline,
-            bound: self.bound,
+            store_timeout: self.store_timeout,
             unfinished: None,
         };
         let (operation, _) = guard.unfinished.insert((Box::pin(operation), turn));
@@ -356,7 +358,7 @@ impl<S: Session> Line<S> {
         }
         response.map_err(|_| LineError::Timeout {
             store: self.name,
-            timeout: self.bound,
+            timeout: self.store_timeout,
         })
     }
 }
@@ -413,12 +415,12 @@ impl<S: Session> MetaDataDao for Line<S> {
 /// Reconnects until the store is dropped. Returns the reason if it has lost commits.
 async fn stay_connected<D: Dial>(
     dial: D,
-    tell: state::Sender<State<D::Session>>,
+    sender: state::Sender<State<D::Session>>,
     changes: broadcast::Sender<Change>,
 ) -> Option<String> {
     let mut previous: Option<Arc<Linked<D::Session>>> = None;
     let mut log = OutageLog::default();
-    while !tell.is_closed() {
+    while !sender.is_closed() {
         let dialling = match &previous {
             Some(previous) => dial.redial(&previous.session, &changes),
             None => dial.dial(&changes),
@@ -431,12 +433,12 @@ async fn stay_connected<D: Dial>(
                     session.announce();
                 }
                 let linked = previous.insert(Arc::new(Linked::new(session)));
-                let _ = tell.send_replace(Ok(Arc::clone(linked)));
+                let _ = sender.send_replace(Ok(Arc::clone(linked)));
                 // There may be no watcher.
                 let _ = changes.send(Change::Everything);
                 let reason = tokio::select! {
                     biased;
-                    () = tell.closed() => None,
+                    () = sender.closed() => None,
                     ended = &mut carrier => Some(ended.unwrap_or_default()),
                     () = linked.hangs.notified() => Some("an operation timed out".to_owned()),
                 };
@@ -445,7 +447,7 @@ async fn stay_connected<D: Dial>(
             }
         };
         if let Some(reason) = previous.as_ref().and_then(|last| last.session.rollback()) {
-            let _ = tell.send_replace(Err(LineError::Disconnected {
+            let _ = sender.send_replace(Err(LineError::Disconnected {
                 reason: reason.clone(),
             }));
             return Some(reason);
@@ -454,7 +456,7 @@ async fn stay_connected<D: Dial>(
         if log.failed(&reason) {
             tracing::warn!("{reason}");
         }
-        let _ = tell.send_replace(Err(LineError::Disconnected { reason }));
+        let _ = sender.send_replace(Err(LineError::Disconnected { reason }));
         sleep(PAUSE).await;
     }
     None
@@ -558,7 +560,7 @@ mod tests {
         let line = Line::open(Far::default());
         let answered = line.read(Query::default()).await;
         assert!(matches!(answered, ReadOutcome::Snapshot(_)));
-        let all = u32::try_from(CALLS_MAX).unwrap();
+        let all = u32::try_from(OPERATIONS_MAX).unwrap();
         let on = line.linked().await.unwrap();
         let busy = on.read_turns.acquire_many(all).await.unwrap();
         let refused = line.read(Query::default()).await;
@@ -606,9 +608,9 @@ mod tests {
         let first = line.linked().await.unwrap();
         let late = line.read(Query::default()).await;
         assert!(matches!(late, ReadOutcome::Failed { .. }));
-        assert_eq!(first.read_turns.available_permits(), CALLS_MAX - 1);
+        assert_eq!(first.read_turns.available_permits(), OPERATIONS_MAX - 1);
         sleep(Duration::from_secs(60)).await;
-        assert_eq!(first.read_turns.available_permits(), CALLS_MAX);
+        assert_eq!(first.read_turns.available_permits(), OPERATIONS_MAX);
         assert!(Arc::ptr_eq(&first, &line.linked().await.unwrap()));
     }
 
@@ -644,7 +646,7 @@ mod tests {
         let first = line.linked().await.unwrap();
         let abandoned = timeout(Duration::from_secs(1), line.read(Query::default())).await;
         assert!(abandoned.is_err());
-        assert_eq!(first.read_turns.available_permits(), CALLS_MAX - 1);
+        assert_eq!(first.read_turns.available_permits(), OPERATIONS_MAX - 1);
         sleep(Duration::from_secs(10)).await;
         assert!(!Arc::ptr_eq(&first, &line.linked().await.unwrap()));
     }

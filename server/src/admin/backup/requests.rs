@@ -47,8 +47,8 @@ impl Requests {
     pub(crate) async fn perform(&self, request: Request) -> Response {
         match request {
             Request::Folders(top) => {
-                let listed = super::site::list(&*self.folders, &top).await;
-                Response::Folders(listed.map_err(|error| error.to_string()))
+                let listing = super::site::list(&*self.folders, &top).await;
+                Response::Folders(listing.map_err(|error| error.to_string()))
             }
             Request::Draw => Response::Drawn(Self::founding(), Uuid::new_v4().as_u64_pair().1),
             Request::MissingObjects(records) => {
@@ -83,8 +83,8 @@ impl Requests {
                 .map_err(|error| error.to_string())
         };
         let is_first = !self.objects.initialized();
-        let listed = match self.objects.get_or_init(list).await {
-            Ok(listed) => listed,
+        let listing = match self.objects.get_or_init(list).await {
+            Ok(listing) => listing,
             Err(error) => {
                 let text = format!("no object was checked: cannot list the binary store: {error}");
                 return Vec::from_iter(is_first.then_some(text));
@@ -94,7 +94,7 @@ impl Requests {
             let path = &record.path;
             // The objects of an imported site are not listed.
             let mut unlisted = objects_of(record);
-            unlisted.retain(|name| !listed.contains(name));
+            unlisted.retain(|name| !listing.contains(name));
             unlisted.truncate(PROBLEMS_MAX);
             for name in unlisted {
                 match self.binaries.get(&name).await {

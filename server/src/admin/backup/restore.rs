@@ -196,11 +196,14 @@ fn occupied(site: &Site, stored: &Stored) -> Result<String> {
     let remedy = backend(&site.store_kind).empty_store_remedy();
     let mut state = "already holds a site".to_owned();
     if let Ok(cluster) = stored.value.read::<ClusterRecord>() {
-        let pulse = Layout::new(&cluster.id).pulse();
-        let found = site.read([pulse.clone()])?;
-        let is_recent = |pulse: &Arc<Stored>| pulse.modified.after(IN_USE_WITHIN) > found.stamp;
+        let heartbeat = Layout::new(&cluster.id).pulse();
+        let found = site.read([heartbeat.clone()])?;
+        let is_recent =
+            |heartbeat: &Arc<Stored>| heartbeat.modified.after(IN_USE_WITHIN) > found.stamp;
         let oldest = cluster.roster.oldest();
-        if let Some(server) = oldest.filter(|_| found.records.get(&pulse).is_some_and(is_recent)) {
+        if let Some(server) =
+            oldest.filter(|_| found.records.get(&heartbeat).is_some_and(is_recent))
+        {
             state = format!("is in use by the server at {}", server.address);
         }
     }

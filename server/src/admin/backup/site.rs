@@ -128,8 +128,8 @@ impl Site {
 }
 
 pub(super) async fn list(folders: &dyn FolderList, top: &Key) -> Result<Vec<Key>> {
-    let listed = tokio::time::timeout(LIST_TIMEOUT, folders.all_below(top)).await;
-    listed.map_err(|_| anyhow!("no list of its folders within {LIST_TIMEOUT:?}"))?
+    let listing = tokio::time::timeout(LIST_TIMEOUT, folders.all_below(top)).await;
+    listing.map_err(|_| anyhow!("no list of its folders within {LIST_TIMEOUT:?}"))?
 }
 
 fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {

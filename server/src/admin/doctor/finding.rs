@@ -60,10 +60,10 @@ impl Finding {
 
     /// Compares this host's clock with another, which showed `theirs` at some moment since
     /// `sent_at`.
-    pub(crate) fn clock(of: &str, theirs: SystemTime, asked: SystemTime) -> Self {
+    pub(crate) fn clock(of: &str, theirs: SystemTime, sent_at: SystemTime) -> Self {
         let (difference, side) = match theirs.duration_since(SystemTime::now()) {
             Ok(ahead) => (ahead, "ahead of"),
-            Err(_) => (asked.duration_since(theirs).unwrap_or_default(), "behind"),
+            Err(_) => (sent_at.duration_since(theirs).unwrap_or_default(), "behind"),
         };
         if difference <= CLOCK_DIFFERENCE_MAX {
             let evidence = format!("{of} is within {CLOCK_DIFFERENCE_MAX:?} of this host");

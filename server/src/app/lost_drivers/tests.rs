@@ -81,7 +81,7 @@ impl Stopped {
         }
     }
 
-    fn lives(&mut self) -> bool {
+    fn is_alive(&mut self) -> bool {
         self.process.try_wait().unwrap().is_none()
     }
 }
@@ -143,9 +143,9 @@ async fn only_lost_drivers_are_killed() {
     );
     store.set_away(true);
     killer.round(&layout).await;
-    assert!(given_up.lives(), "nobody says that it was given up");
+    assert!(given_up.is_alive(), "no record declares it lost");
     store.set_away(false);
     killer.round(&layout).await;
-    assert!(!given_up.lives(), "its engine would run on");
-    assert!(owner.lives() && ended.lives() && another.lives());
+    assert!(!given_up.is_alive(), "its engine would run on");
+    assert!(owner.is_alive() && ended.is_alive() && another.is_alive());
 }

@@ -48,8 +48,8 @@ async fn nothing_outlives_a_killed_driver() {
             .count()
     };
     until("all four sleepers sleep", || count("sleep") == 4).await;
-    let one = *descendants_of(driver.0.id()).last().unwrap();
-    let mark = variable_of(one, ATTEMPT).unwrap();
+    let descendant = *descendants_of(driver.0.id()).last().unwrap();
+    let mark = variable_of(descendant, ATTEMPT).unwrap();
     assert!(
         marked(|found| found == mark).len() >= 6,
         "the keeper too is marked"

@@ -143,7 +143,7 @@ async fn result_must_be_json() {
 #[tokio::test]
 async fn non_executable_is_refused() {
     let trial = ready(PROCESS).await;
-    for (job, program, told) in [
+    for (job, program, reported) in [
         ("a", "#!/no/such/interpreter\n", "its first line names"),
         ("c", "echo the C library would run this\n", "is no program"),
         ("d", "", "is no program"),
@@ -155,7 +155,7 @@ async fn non_executable_is_refused() {
         let JobRefusal::LoadingFailed { error } = refusal else {
             panic!("{refusal:?}");
         };
-        assert!(error.message.contains(told), "{}", error.message);
+        assert!(error.message.contains(reported), "{}", error.message);
     }
     trial.submit_with("b", Vec::new(), "main", "{}").await;
     assert!(matches!(

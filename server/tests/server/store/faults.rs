@@ -20,7 +20,7 @@ const CALL_WITHIN: Duration = Duration::from_secs(5);
 
 /// The outcomes that writers got until they were stopped.
 #[derive(Default)]
-struct Seen {
+struct Outcomes {
     acknowledged: BTreeSet<String>,
     unknown: BTreeSet<String>,
     not_sent: BTreeSet<String>,
@@ -28,8 +28,8 @@ struct Seen {
 }
 
 /// Commits one record after the other.
-async fn write(store: EmbeddedStore, name: String, stop: Arc<AtomicBool>) -> Seen {
-    let mut seen = Seen::default();
+async fn write(store: EmbeddedStore, name: String, stop: Arc<AtomicBool>) -> Outcomes {
+    let mut outcomes = Outcomes::default();
     for number in 0.. {
         if stop.load(Ordering::SeqCst) {
             break;
@@ -37,15 +37,15 @@ async fn write(store: EmbeddedStore, name: String, stop: Arc<AtomicBool>) -> See
         let key = format!("load/{name}-{number}");
         let start = Instant::now();
         let outcome = store.commit(create(&key, &key)).await;
-        seen.slowest = seen.slowest.max(start.elapsed());
+        outcomes.slowest = outcomes.slowest.max(start.elapsed());
         match outcome {
-            CommitOutcome::Committed { .. } => seen.acknowledged.insert(key),
-            CommitOutcome::Unknown => seen.unknown.insert(key),
-            CommitOutcome::NotSent { .. } => seen.not_sent.insert(key),
+            CommitOutcome::Committed { .. } => outcomes.acknowledged.insert(key),
+            CommitOutcome::Unknown => outcomes.unknown.insert(key),
+            CommitOutcome::NotSent { .. } => outcomes.not_sent.insert(key),
             CommitOutcome::Refused { .. } => panic!("{key} was there before"),
         };
     }
-    seen
+    outcomes
 }
 
 /// Hits the store of three clients under load `rounds` times and checks what is left.
@@ -78,13 +78,13 @@ async fn hit(signal: Signal, rounds: usize) {
         }
     }
     stop.store(true, Ordering::SeqCst);
-    let mut all = Seen::default();
+    let mut all = Outcomes::default();
     for writer in writers {
-        let seen = writer.await.unwrap();
-        all.acknowledged.extend(seen.acknowledged);
-        all.unknown.extend(seen.unknown);
-        all.not_sent.extend(seen.not_sent);
-        all.slowest = all.slowest.max(seen.slowest);
+        let outcomes = writer.await.unwrap();
+        all.acknowledged.extend(outcomes.acknowledged);
+        all.unknown.extend(outcomes.unknown);
+        all.not_sent.extend(outcomes.not_sent);
+        all.slowest = all.slowest.max(outcomes.slowest);
     }
     outages.sort();
     eprintln!(
@@ -100,14 +100,14 @@ async fn hit(signal: Signal, rounds: usize) {
 }
 
 /// Nothing acknowledged is missing, nothing *not sent* is there, the file is whole.
-async fn check(data: &Data, client: &EmbeddedStore, seen: &Seen) {
+async fn check(data: &Data, client: &EmbeddedStore, outcomes: &Outcomes) {
     let found = snapshot(client, Query::default().with_folder(Key::new("load"))).await;
     let found: BTreeSet<String> = found.records.keys().map(|key| key.to_string()).collect();
-    let lost: Vec<_> = seen.acknowledged.difference(&found).collect();
+    let lost: Vec<_> = outcomes.acknowledged.difference(&found).collect();
     assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
-    let ghosts: Vec<_> = seen.not_sent.intersection(&found).collect();
+    let ghosts: Vec<_> = outcomes.not_sent.intersection(&found).collect();
     assert!(ghosts.is_empty(), "not sent and there: {ghosts:?}");
-    assert!(seen.acknowledged.len() > 100, "too little load");
+    assert!(outcomes.acknowledged.len() > 100, "too little load");
     let raw = rusqlite::Connection::open(data.file("meta.sqlite")).unwrap();
     let whole: String = raw
         .query_row("PRAGMA integrity_check", [], |row| row.get(0))
@@ -188,11 +188,11 @@ async fn watchers_get_everything_after_kill() {
     commit_at_last(&other, "a").await;
     assert_eq!(changes.next().await, Some(Change::Record(Key::new("a"))));
     data.signal(Signal::KILL);
-    let told = tokio::time::timeout(Duration::from_secs(10), changes.next()).await;
-    assert_eq!(told, Ok(Some(Change::Everything)));
+    let received = tokio::time::timeout(Duration::from_secs(10), changes.next()).await;
+    assert_eq!(received, Ok(Some(Change::Everything)));
     commit_at_last(&other, "b").await;
-    let told = tokio::time::timeout(Duration::from_secs(10), changes.next()).await;
-    assert_eq!(told, Ok(Some(Change::Record(Key::new("b")))));
+    let received = tokio::time::timeout(Duration::from_secs(10), changes.next()).await;
+    assert_eq!(received, Ok(Some(Change::Record(Key::new("b")))));
 }
 
 /// When it reads again, it gets `Everything`.
@@ -219,17 +219,22 @@ async fn stalled_client_blocks_no_other() {
     stalled
         .set_read_timeout(Some(Duration::from_millis(500)))
         .unwrap();
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     let mut piece = vec![0; 64 * 1024];
     while let Ok(length) = std::io::Read::read(&mut stalled, &mut piece) {
         assert_ne!(
             length, 0,
             "the store closed the connection of a slow client"
         );
-        told.extend_from_slice(&piece[..length]);
+        received.extend_from_slice(&piece[..length]);
     }
-    let told = String::from_utf8(told.into_iter().filter(u8::is_ascii_graphic).collect()).unwrap();
-    assert!(told.contains("changed-everything"), "{} bytes", told.len());
+    let received =
+        String::from_utf8(received.into_iter().filter(u8::is_ascii_graphic).collect()).unwrap();
+    assert!(
+        received.contains("changed-everything"),
+        "{} bytes",
+        received.len()
+    );
 }
 
 #[tokio::test]

@@ -2,5 +2,5 @@
 
 mod conform;
 mod faults;
-mod life;
+mod lifecycle;
 mod support;

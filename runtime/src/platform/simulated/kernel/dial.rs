@@ -26,12 +26,12 @@ impl State {
             queued: false,
         };
         self.connections.insert(id, Box::new(connection));
-        self.ask(id, 0);
+        self.send_syn(id, 0);
         id
     }
 
     /// Sends the SYN for the n-th time.
-    pub(in super::super) fn ask(&mut self, id: ConnectionId, n: u32) {
+    pub(in super::super) fn send_syn(&mut self, id: ConnectionId, n: u32) {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
@@ -46,14 +46,14 @@ impl State {
             Fate::Lost => {}
         }
         if n < SYN_RETRIES_MAX {
-            self.plan(SYN_RETRY << n, Event::SynAgain(id, n + 1));
+            self.plan(SYN_RETRY << n, Event::SynRetry(id, n + 1));
         } else {
             self.break_end(id, Side::Dialler, io::ErrorKind::TimedOut);
         }
     }
 
     /// A SYN reaches a machine.
-    pub(in super::super) fn asked(&mut self, id: ConnectionId) {
+    pub(in super::super) fn on_syn(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
@@ -82,7 +82,7 @@ impl State {
             return;
         }
         dialler.stage = Stage::Open;
-        dialler.heard = now;
+        dialler.last_received = now;
         let waker = dialler.writer.take();
         self.woken.extend(waker);
         self.send_segment(id, Side::Dialler, 0, 0, false);

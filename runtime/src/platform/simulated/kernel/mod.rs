@@ -144,8 +144,8 @@ impl State {
     pub(super) fn happen(&mut self, event: Event) {
         match event {
             Event::Wake(waker) => self.woken.push(waker),
-            Event::Syn(id) => self.asked(id),
-            Event::SynAgain(id, n) => self.ask(id, n),
+            Event::Syn(id) => self.on_syn(id),
+            Event::SynRetry(id, n) => self.send_syn(id, n),
             Event::SynAck(id) => self.connected(id),
             Event::Refused(id) => self.refused(id),
             Event::Segment {

@@ -99,9 +99,9 @@ impl State {
         };
         let (end, sender) = connection.both(to);
         // The process has closed the socket, so its kernel answers data with a reset.
-        let unheard = end.stage == Stage::Orphan && bytes > 0;
-        if end.stage == Stage::Gone || unheard {
-            if unheard {
+        let is_unwanted = end.stage == Stage::Orphan && bytes > 0;
+        if end.stage == Stage::Gone || is_unwanted {
+            if is_unwanted {
                 let key = end.forget(None, &mut self.woken);
                 key.map(|key| self.queue.remove(key));
             }
@@ -109,7 +109,7 @@ impl State {
             self.sweep(id);
             return;
         }
-        (end.heard, end.probes) = (now, 0);
+        (end.last_received, end.probes) = (now, 0);
         let until = first + bytes;
         if first <= end.received && until > end.received {
             let skip = size(end.received.saturating_sub(sender.acknowledged));
@@ -143,7 +143,7 @@ impl State {
             return;
         };
         let sender = connection.end_mut(by.other());
-        (sender.heard, sender.probes) = (now, 0);
+        (sender.last_received, sender.probes) = (now, 0);
         if matches!(sender.stage, Stage::Opening | Stage::Gone) {
             return;
         }

@@ -38,8 +38,9 @@ impl State {
         let Some(since) = end.waiting_since.filter(|_| end.waits()) else {
             return;
         };
-        let bound = end.tuning.map(|tuning| nanos(tuning.user_timeout));
-        let limit = bound.map_or(u64::MAX, |bound| since.saturating_add(bound));
+        let user_timeout = end.tuning.map(|tuning| nanos(tuning.user_timeout));
+        let limit =
+            user_timeout.map_or(u64::MAX, |user_timeout| since.saturating_add(user_timeout));
         if now >= limit {
             self.break_end(id, side, io::ErrorKind::TimedOut);
             return;
@@ -85,7 +86,7 @@ impl State {
         }
         let idle = nanos(tuning.keepalive_idle);
         let interval = nanos(tuning.keepalive_interval);
-        let silent = now.saturating_sub(end.heard);
+        let silent = now.saturating_sub(end.last_received);
         // Unacknowledged data is its own probe.
         if silent < idle || end.waits() {
             let after = idle.saturating_sub(silent).max(interval.min(idle));
@@ -100,23 +101,23 @@ impl State {
         let here = end.host;
         let there = peer.host;
         let gone = peer.stage == Stage::Gone;
-        let heard = matches!(self.packet(here, there), Fate::Arrives(_))
+        let is_answered = matches!(self.packet(here, there), Fate::Arrives(_))
             && matches!(self.packet(there, here), Fate::Arrives(_));
-        if heard && gone {
+        if is_answered && gone {
             self.was_reset(id, side);
             return;
         }
         if let Some(connection) = self.connections.get_mut(&id) {
             let (end, peer) = connection.both(side);
-            if heard {
-                (end.heard, end.probes) = (now, 0);
-                peer.heard = now;
+            if is_answered {
+                (end.last_received, end.probes) = (now, 0);
+                peer.last_received = now;
             } else {
                 end.probes += 1;
             }
         }
         self.plan(
-            if heard { idle } else { interval },
+            if is_answered { idle } else { interval },
             Event::Keepalive(id, side),
         );
     }

@@ -34,12 +34,15 @@ const SUPERVISE: [&str; 3] = [
     "spark.driver.supervise",
 ];
 
-/// The policy of a context; `None` for `never`. `merged` is `asked` over the server's defaults. What
+/// The policy of a context; `None` for `never`. `merged` is `requested` over the server's defaults. What
 /// the request selects wins, in whichever spelling.
 ///
 /// # Errors
 /// Which setting is invalid, and what it may be.
-pub fn resolve(asked: &Flat<'_>, merged: &Flat<'_>) -> Result<Option<RestartPolicy>, SettingError> {
+pub fn resolve(
+    requested: &Flat<'_>,
+    merged: &Flat<'_>,
+) -> Result<Option<RestartPolicy>, SettingError> {
     let is_ours = |path: &&str| {
         let rest = path.strip_prefix(PREFIX);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '-']))
@@ -48,7 +51,7 @@ pub fn resolve(asked: &Flat<'_>, merged: &Flat<'_>) -> Result<Option<RestartPoli
     if let Some(path) = ours.find(|path| !SETTINGS.contains(path)) {
         return Err(SettingError::UnknownOfRestarts(path.to_owned()));
     }
-    let when = match selection(asked)? {
+    let when = match selection(requested)? {
         Some(when) => when,
         None => selection(merged)?.flatten(),
     };
@@ -150,16 +153,16 @@ fn read<T>(
 mod tests {
     use super::*;
 
-    fn policy(asked: &str, merged: &str) -> Option<RestartPolicy> {
-        let owned = [asked, merged].map(|query| {
+    fn policy(requested: &str, merged: &str) -> Option<RestartPolicy> {
+        let owned = [requested, merged].map(|query| {
             let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
             let pairs = pairs.map(|(name, value)| (name, Value::from(value)));
             pairs.collect::<Vec<_>>()
         });
-        let [asked, merged]: [Flat<'_>; 2] = owned
+        let [requested, merged]: [Flat<'_>; 2] = owned
             .each_ref()
             .map(|pairs| pairs.iter().map(|(name, value)| (*name, value)).collect());
-        resolve(&asked, &merged).unwrap()
+        resolve(&requested, &merged).unwrap()
     }
 
     #[test]
@@ -186,7 +189,7 @@ mod tests {
     fn order_of_precedence() {
         let on_failure = Some(RestartWhen::OnFailure);
         let always = Some(RestartWhen::Always);
-        for (asked, server, expected) in [
+        for (requested, server, expected) in [
             ("", "", None),
             ("", "spark.driver.supervise=true", on_failure),
             ("launcher.spark.driver.supervise=on", "", on_failure),
@@ -206,8 +209,12 @@ mod tests {
                 always,
             ),
         ] {
-            let policy = policy(asked, &format!("{server}&{asked}"));
-            assert_eq!(policy.map(|one| one.when), expected, "{asked} {server}");
+            let policy = policy(requested, &format!("{server}&{requested}"));
+            assert_eq!(
+                policy.map(|policy| policy.when),
+                expected,
+                "{requested} {server}"
+            );
         }
     }
 }

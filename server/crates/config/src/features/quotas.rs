@@ -167,7 +167,9 @@ fn limits(value: &Value) -> anyhow::Result<Written> {
     let fields = fields
         .ok_or_else(|| anyhow!("found `{value}`, expected an object, e.g. {{ jobs = 10 }}"))?;
     let field = |(name, value): (&String, &Value)| {
-        let resource = Resource::ALL.into_iter().find(|one| one.name() == name);
+        let resource = Resource::ALL
+            .into_iter()
+            .find(|resource| resource.name() == name);
         let resource = resource.ok_or_else(|| {
             anyhow!("found `{name}`, expected contexts, jobs or bytes; quote a name that has dots")
         })?;

@@ -67,11 +67,11 @@ impl Events {
     }
 
     /// Queues the changes of one group of commits for all their watchers.
-    pub(super) fn tell(&self, changed: BTreeSet<Key>) {
+    pub(super) fn publish(&self, changed: BTreeSet<Key>) {
         // Held to the end, so that a connection that narrows its watch now gets these in one of its
         // queues.
         let parts = self.parts();
-        let mut told = BTreeMap::<u64, Vec<Key>>::new();
+        let mut by_watcher = BTreeMap::<u64, Vec<Key>>::new();
         for key in &changed {
             let in_folder = key.folder().and_then(|folder| parts.watchers.get(&folder));
             for id in parts
@@ -81,11 +81,11 @@ impl Events {
                 .chain(in_folder)
                 .flatten()
             {
-                told.entry(*id).or_default().push(key.clone());
+                by_watcher.entry(*id).or_default().push(key.clone());
             }
         }
         send(&self.all, changed.into_iter().collect());
-        for (id, keys) in told {
+        for (id, keys) in by_watcher {
             if let Some(queue) = parts.queues.get(&id) {
                 send(queue, keys);
             }
@@ -138,7 +138,7 @@ mod tests {
     }
 
     /// The next event of a queue; "everything" has no keys.
-    fn heard(frames: &mut broadcast::Receiver<Frame>) -> Option<Vec<Key>> {
+    fn next_event(frames: &mut broadcast::Receiver<Frame>) -> Option<Vec<Key>> {
         let mut frame = BytesMut::from(&*frames.try_recv().ok()?);
         match take(&mut frame, ANSWER_BYTES_MAX).unwrap().unwrap() {
             Answer::Changed { keys } => Some(keys),
@@ -154,16 +154,16 @@ mod tests {
         let (first, mut a) = events.watch_part(keys(&["cluster", "job/a"]));
         let (second, mut b) = events.watch_part(keys(&["cluster", "job/b"]));
         let changed = ["job/a/1", "job/a/deeper/2", "job/c/3"];
-        events.tell(keys(&changed));
-        assert_eq!(heard(&mut all), Some(keys(&changed)));
-        assert_eq!(heard(&mut a), Some(keys(&["job/a/1"])));
-        assert_eq!(heard(&mut b), None);
+        events.publish(keys(&changed));
+        assert_eq!(next_event(&mut all), Some(keys(&changed)));
+        assert_eq!(next_event(&mut a), Some(keys(&["job/a/1"])));
+        assert_eq!(next_event(&mut b), None);
 
         drop(first);
         let many = (0..CHANGES_MAX).map(|number| Key::new(format!("done/{number}")));
-        events.tell(many.chain([Key::new("cluster")]).collect());
-        assert_eq!(heard(&mut all), Some(Vec::new()));
-        assert_eq!(heard(&mut b), Some(keys(&["cluster"])));
+        events.publish(many.chain([Key::new("cluster")]).collect());
+        assert_eq!(next_event(&mut all), Some(Vec::new()));
+        assert_eq!(next_event(&mut b), Some(keys(&["cluster"])));
 
         drop(second);
         let parts = events.parts();

@@ -24,7 +24,7 @@ pub(super) const HUNG_AFTER: Duration = Duration::from_secs(2);
 /// milliseconds.
 const START_MAX: Duration = Duration::from_secs(10);
 /// How often the socket of a starting store is polled.
-const LOOK_AGAIN: Duration = Duration::from_millis(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// After a store dies, each client waits a random fraction of this, so that few of them start a new
 /// one.
 const HERD: Duration = Duration::from_millis(8);
@@ -37,7 +37,7 @@ const STARVED_MAX: Duration = Duration::from_secs(60);
 const STARVED_GAP: Duration = Duration::from_secs(15);
 /// A host may have a thousand drivers. If each polled for a missing store as often as a server
 /// does, no store would get the processor time to start. Each pause is a random fraction of these.
-const DRIVER_LOOKS: RetryPolicy =
+const DRIVER_BACKOFF: RetryPolicy =
     RetryPolicy::backoff(Duration::from_millis(64), Duration::from_secs(2));
 /// A driver waits this long for a server to start the store.
 const DRIVER_STARTS_AFTER: Duration = Duration::from_millis(500);
@@ -71,7 +71,7 @@ pub(super) struct Dialler {
     /// Another live store process without a socket, and since when.
     silent: Option<(ProcessMark, Instant)>,
     /// If the socket is still dead at the next attempt, a store is started; see [`HERD`].
-    is_second_look: bool,
+    is_second_attempt: bool,
     restarts: Retry,
     starved: Option<Starved>,
     is_driver: bool,
@@ -100,7 +100,7 @@ impl Dialler {
             program,
             started: None,
             silent: None,
-            is_second_look: false,
+            is_second_attempt: false,
             restarts: RESTART.start(),
             starved: None,
             is_driver,
@@ -113,7 +113,7 @@ impl Dialler {
     pub(super) async fn dial(&mut self) -> Dialled {
         match self.dial_once().await {
             Dialled::Later(pause) if self.is_driver => {
-                let begin = || (Instant::now(), DRIVER_LOOKS.start());
+                let begin = || (Instant::now(), DRIVER_BACKOFF.start());
                 let (_, looks) = self.outage.get_or_insert_with(begin);
                 Dialled::Later(pause.max(looks.next_pause().mul_f64(random_part())))
             }
@@ -133,7 +133,7 @@ impl Dialler {
         match e.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => self.start(process).await,
             // It died after the kernel had queued the connection.
-            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Dialled::Later(LOOK_AGAIN),
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Dialled::Later(POLL_INTERVAL),
             // Its backlog is full: it is paused, or very busy.
             ErrorKind::WouldBlock => self.wait_for(process, HUNG_AFTER),
             _ => self.later(format!("connecting to its socket failed: {e}"), PAUSE_MAX),
@@ -194,14 +194,14 @@ impl Dialler {
                 if let Some(process) = process {
                     self.kill(&process, "it sent no handshake for 2 s");
                 }
-                self.later("it sent no handshake".to_owned(), LOOK_AGAIN)
+                self.later("it sent no handshake".to_owned(), POLL_INTERVAL)
             }
             // It ended while it was dialled; nothing was sent.
-            Ok(Ok(None)) => self.later("it ended".to_owned(), LOOK_AGAIN),
+            Ok(Ok(None)) => self.later("it ended".to_owned(), POLL_INTERVAL),
             Ok(Err(error)) => self.later(error.to_string(), PAUSE_MAX),
             Ok(Ok(Some(link))) => {
                 self.silent = None;
-                self.is_second_look = false;
+                self.is_second_attempt = false;
                 self.outage = None;
                 self.restarts = RESTART.start();
                 if let Some(mut started) = self.started.take() {
@@ -224,7 +224,7 @@ impl Dialler {
                         || (started.since.elapsed() < STARVED_MAX
                             && started.child.id().is_some_and(is_runnable)) =>
                 {
-                    Dialled::Later(LOOK_AGAIN)
+                    Dialled::Later(POLL_INTERVAL)
                 }
                 Ok(None) => {
                     let _ = started.child.start_kill();
@@ -234,7 +234,7 @@ impl Dialler {
                 Ok(Some(status)) if status.success() => {
                     // Another store process has the lock, or this one exited because it was idle.
                     self.started = None;
-                    Dialled::Later(LOOK_AGAIN)
+                    Dialled::Later(POLL_INTERVAL)
                 }
                 Ok(Some(status)) => {
                     let said = last_line(&self.folder.log()).unwrap_or_default();
@@ -249,16 +249,16 @@ impl Dialler {
         self.silent = None;
         let has_waited = |(since, _): &(Instant, Retry)| since.elapsed() >= DRIVER_STARTS_AFTER;
         if self.is_driver && !self.outage.as_ref().is_some_and(has_waited) {
-            return Dialled::Later(LOOK_AGAIN);
+            return Dialled::Later(POLL_INTERVAL);
         }
-        if !std::mem::replace(&mut self.is_second_look, true) {
+        if !std::mem::replace(&mut self.is_second_attempt, true) {
             return Dialled::Later(HERD.mul_f64(random_part()));
         }
         match self.spawn() {
             Ok(child) => {
                 let since = Instant::now();
                 self.started = Some(Started { child, since });
-                Dialled::Later(LOOK_AGAIN)
+                Dialled::Later(POLL_INTERVAL)
             }
             Err(e) => self.failed(format!(
                 "`{}` cannot be started: {e}",
@@ -268,20 +268,20 @@ impl Dialler {
     }
 
     /// Waits a limited time for a running store that cannot be dialled.
-    fn wait_for(&mut self, process: Option<ProcessMark>, at_most: Duration) -> Dialled {
+    fn wait_for(&mut self, process: Option<ProcessMark>, limit: Duration) -> Dialled {
         let Some(process) = process else {
             return self.later("its queue of connections is full".to_owned(), PAUSE_MIN);
         };
         match &self.silent {
             Some((same, since)) if *same == process => {
-                if since.elapsed() > at_most {
+                if since.elapsed() > limit {
                     self.silent = None;
                     self.kill(&process, "it accepted no connection");
                 }
             }
             Some(_) | None => self.silent = Some((process, Instant::now())),
         }
-        Dialled::Later(LOOK_AGAIN)
+        Dialled::Later(POLL_INTERVAL)
     }
 
     fn failed(&mut self, reason: String) -> Dialled {

@@ -127,7 +127,7 @@ fn commit(database: &mut Database, commits: &Commits, events: &Events) -> Result
         .collect();
     let group = database.commit(&transactions);
     // Before the answers: see `Answer::Changed`.
-    events.tell(group.changed);
+    events.publish(group.changed);
     for ((id, _, reply), outcome) in commits.iter().zip(group.outcomes) {
         answer_commit(*id, outcome, reply);
     }

@@ -40,7 +40,7 @@ struct Shared {
     /// The commits whose outcome is not known, in order.
     pending: watch::Sender<VecDeque<Arc<Commit>>>,
     side: SideConnection,
-    store_call: Duration,
+    store_timeout: Duration,
 }
 
 struct Commit {
@@ -58,7 +58,7 @@ impl Batcher {
         let shared = Arc::new(Shared {
             pending: watch::Sender::default(),
             side: SideConnection::new(connection),
-            store_call: connection.login.store_call,
+            store_timeout: connection.login.store_timeout,
         });
         let task = Arc::clone(&shared);
         tokio::spawn(async move {
@@ -99,7 +99,7 @@ impl Batcher {
             return Ok(());
         }
         self.shared.side.note_overlap();
-        let overdue = self.shared.store_call - self.shared.slack();
+        let overdue = self.shared.store_timeout - self.shared.slack();
         self.wait_for(|commit| commit.queued.elapsed() >= overdue)
             .await
     }
@@ -157,7 +157,7 @@ impl Shared {
                         return;
                     }
                     // A decaying maximum: a batch that is sent too early costs an extra flush.
-                    service_time = latest.max(service_time * 7 / 8).min(self.store_call);
+                    service_time = latest.max(service_time * 7 / 8).min(self.store_timeout);
                     self.reply(batch, outcomes);
                     if in_flight.is_empty() {
                         side = None;
@@ -189,7 +189,7 @@ impl Shared {
     }
 
     fn slack(&self) -> Duration {
-        self.store_call / BATCHES_PER_TIMEOUT
+        self.store_timeout / BATCHES_PER_TIMEOUT
     }
 }
 

@@ -80,11 +80,11 @@ impl Connection {
     /// and among equals the first of the URL.
     pub(super) async fn to_primary(
         config: &Config,
-        store_call: Duration,
+        store_timeout: Duration,
         changes: Option<&broadcast::Sender<Change>>,
         sweeps: Sweeps,
     ) -> anyhow::Result<Self> {
-        let hosts = logins(config, store_call)?;
+        let hosts = logins(config, store_timeout)?;
         let attempt = async |index: usize, pause: Duration| {
             sleep(pause).await;
             let (host, login) = &hosts[index];
@@ -133,13 +133,13 @@ impl Connection {
         let test_notification = Arc::new(Notify::new());
         let notify = Arc::clone(&test_notification);
         let driving = drive(transport, closed, changes.cloned(), notify);
-        let store_call = login.store_call;
+        let store_timeout = login.store_timeout;
         let shared = Arc::clone(&client);
         let task = tokio::spawn(async move {
             tokio::select! {
                 biased;
                 reason = driving => reason,
-                never = silence::keep_alive(&shared, sweeps, store_call) => match never {},
+                never = silence::keep_alive(&shared, sweeps, store_timeout) => match never {},
             }
         });
         // The name of a WAL file begins with its timeline. Some hosted services lack the functions.
@@ -156,7 +156,7 @@ impl Connection {
             close,
             task,
             login,
-            round_trip: sent.elapsed().min(store_call),
+            round_trip: sent.elapsed().min(store_timeout),
             test_notification,
         })
     }
@@ -178,7 +178,7 @@ impl Connection {
                  made with `createdb --encoding=UTF8 --template=template0`"
             );
         }
-        silence::sweep(&self.client, self.login.store_call).await;
+        silence::sweep(&self.client, self.login.store_timeout).await;
         if waits_for_standby(&self.client).await {
             bail!(STANDBY_MISSING);
         }
@@ -245,7 +245,10 @@ pub(super) fn setup_timed_out(limit: Duration) -> String {
 }
 
 /// `HOST:PORT` of each host of the URL, and how to log in there.
-pub(super) fn logins(all: &Config, store_call: Duration) -> anyhow::Result<Vec<(String, Login)>> {
+pub(super) fn logins(
+    all: &Config,
+    store_timeout: Duration,
+) -> anyhow::Result<Vec<(String, Login)>> {
     let hosts = each_host(all)?;
     let tls = Tls::of(all)?;
     let mut limit = *all.get_connect_timeout().unwrap_or(&LOGIN_TIMEOUT);
@@ -258,7 +261,7 @@ pub(super) fn logins(all: &Config, store_call: Duration) -> anyhow::Result<Vec<(
             tls: tls.clone(),
             timeout: limit,
             queue_timeout: limit,
-            store_call,
+            store_timeout,
         };
         (host, login)
     });

@@ -31,7 +31,7 @@ pub(super) struct Login {
     pub(super) timeout: Duration,
     /// For the first statement, which a pooler holds back until it has a session.
     pub(super) queue_timeout: Duration,
-    pub(super) store_call: Duration,
+    pub(super) store_timeout: Duration,
 }
 
 impl Login {
@@ -126,7 +126,10 @@ impl Login {
 
     /// Applies the settings; returns whether the server accepts writes.
     async fn configure(&self, client: &Client, transport: &mut Transport) -> Result<bool, Error> {
-        let statements = format!("SHOW transaction_read_only; {}", settings(self.store_call));
+        let statements = format!(
+            "SHOW transaction_read_only; {}",
+            settings(self.store_timeout)
+        );
         let mut query = pin!(text(client, &statements));
         let read_only = tokio::select! {
             biased;
@@ -140,9 +143,9 @@ impl Login {
 
 /// The session settings that the stores rely on, whatever the defaults of server, database or role
 /// are. Settings that the server's version lacks are skipped.
-fn settings(store_call: Duration) -> String {
-    let lock_millis = store_call.as_millis().saturating_mul(2);
-    let silence_seconds = silence::timeout(store_call).as_secs();
+fn settings(store_timeout: Duration) -> String {
+    let lock_millis = store_timeout.as_millis().saturating_mul(2);
+    let silence_seconds = silence::timeout(store_timeout).as_secs();
     format!(
         "SELECT set_config(name, value, false) FROM (VALUES
             -- A commit is durable before it is acknowledged, and waits for those before it.

@@ -37,7 +37,7 @@ impl PlainConnection {
 
     /// Ends the sessions of Doyen's silent clients in this database.
     pub async fn end_silent_sessions(&self) {
-        silence::sweep(self.client(), self.0.login.store_call).await;
+        silence::sweep(self.client(), self.0.login.store_timeout).await;
     }
 
     /// The problem that blocks all commits, if any.

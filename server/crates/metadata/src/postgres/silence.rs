@@ -38,15 +38,15 @@ pub(super) enum Sweeps {
 }
 
 /// How long a client may be silent.
-pub(super) fn timeout(store_call: Duration) -> Duration {
-    store_call.saturating_mul(3).max(TIMEOUT_MIN)
+pub(super) fn timeout(store_timeout: Duration) -> Duration {
+    store_timeout.saturating_mul(3).max(TIMEOUT_MIN)
 }
 
 /// Sends heartbeats indefinitely.
 pub(super) async fn keep_alive(
     client: &Client,
     sweeps: Sweeps,
-    store_call: Duration,
+    store_timeout: Duration,
 ) -> Infallible {
     loop {
         for _ in 0..HEARTBEATS_PER_SWEEP {
@@ -55,15 +55,15 @@ pub(super) async fn keep_alive(
             let _ = client.batch_execute("SELECT").await;
         }
         if sweeps == Sweeps::Regularly {
-            sweep(client, store_call).await;
+            sweep(client, store_timeout).await;
         }
     }
 }
 
 /// Ends Doyen's silent sessions in this database. It must not end one that waits for a standby: that
 /// would show an unreplicated commit to readers.
-pub(super) async fn sweep(client: &Client, store_call: Duration) {
-    let seconds = timeout(store_call).as_secs();
+pub(super) async fn sweep(client: &Client, store_timeout: Duration) {
+    let seconds = timeout(store_timeout).as_secs();
     let statement = format!(
         "SELECT string_agg(pid::text, ', ') FILTER (WHERE pg_terminate_backend(pid))
         FROM pg_stat_activity

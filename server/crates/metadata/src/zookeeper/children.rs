@@ -37,7 +37,7 @@ impl Children {
         let fetch = move || {
             client
                 .get_children(path)
-                .map(move |listed| self.keep(path, listed))
+                .map(move |listing| self.keep(path, listing))
         };
         let Some((known, names)) = self.kept().get(path).cloned() else {
             return fetch().left_future();
@@ -52,9 +52,13 @@ impl Children {
         checked.right_future()
     }
 
-    fn keep(&self, path: &str, listed: Result<(Vec<String>, Stat), Error>) -> Result<Names, Error> {
+    fn keep(
+        &self,
+        path: &str,
+        listing: Result<(Vec<String>, Stat), Error>,
+    ) -> Result<Names, Error> {
         self.kept().remove(path);
-        let (nodes, stat) = match listed {
+        let (nodes, stat) = match listing {
             Err(Error::NoNode) => return Ok(Names::default()),
             other => other?,
         };
@@ -64,7 +68,7 @@ impl Children {
         if names.len() >= KEPT_NAMES_MIN {
             let mut kept = self.kept();
             kept.insert(path.to_owned(), (stat, Arc::clone(&names)));
-            let count = |kept: &Kept| kept.iter().map(|(_, one)| one.1.len()).sum::<usize>();
+            let count = |kept: &Kept| kept.iter().map(|(_, entry)| entry.1.len()).sum::<usize>();
             while kept.len() > 1 && count(&kept) > KEPT_NAMES_MAX {
                 kept.remove_lru();
             }

@@ -6,11 +6,11 @@
 //! | sent, and the connection breaks | `Unknown` | sent again |
 //! | sent, no response in time | `Unknown` | `Failed` |
 
+use super::batch::{Batcher, Waiting};
 use super::clock::StoreClock;
 use super::node::Root;
 use super::read::{ReadError, read};
 use super::session::{Folders, Link, Session, State};
-use super::together::{Together, Waiting};
 use super::{Login, ZooKeeperError, ZooKeeperOptions};
 use crate::refusal::Refusal;
 use async_trait::async_trait;
@@ -31,7 +31,7 @@ const OPEN_MAX: usize = 256;
 /// A watcher that lags by more events than this gets [`Change::Everything`].
 const EVENTS_MAX: usize = 1024;
 /// The pause before a read is retried on a connection that still counts as open.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The store in ZooKeeper. Clones share one session.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ pub struct ZooKeeperStore {
     changes: broadcast::Sender<Change>,
     commits: Arc<Semaphore>,
     reads: Arc<Semaphore>,
-    store_call: Duration,
+    store_timeout: Duration,
     /// Carries out all operations. They share queues, so none may depend on its caller's thread.
     runtime: Handle,
     _user: mpsc::Sender<()>,
@@ -56,24 +56,24 @@ impl ZooKeeperStore {
     pub fn open(options: ZooKeeperOptions) -> Result<Self, ZooKeeperError> {
         options.check()?;
         let root = Arc::new(Root::new(&options.dir)?);
-        let (tell, state) = watch::channel(State::Away {
+        let (sender, state) = watch::channel(State::Unavailable {
             reason: format!("not connected to ZooKeeper at {} yet", options.servers),
         });
         let changes = broadcast::Sender::new(EVENTS_MAX);
         // Nothing is sent on it. It closes when the last clone is dropped.
         let (user, users) = mpsc::channel(1);
-        let store_call = options.store_call;
+        let store_timeout = options.store_call;
         let session = Session {
             options,
             root,
-            state: tell,
+            state: sender,
             changes: changes.clone(),
             clock: Arc::new(StoreClock::default()),
             folders: Arc::new(Folders::default()),
             refusal: Arc::new(Refusal::new("ZooKeeper")),
         };
         if session.options.login == Some(Login::Kerberos) {
-            run_apart(session.run(users)).map_err(ZooKeeperError::Thread)?;
+            run_on_own_thread(session.run(users)).map_err(ZooKeeperError::Thread)?;
         } else {
             tokio::spawn(session.run(users));
         }
@@ -82,7 +82,7 @@ impl ZooKeeperStore {
             changes,
             commits: Arc::new(Semaphore::new(OPEN_MAX)),
             reads: Arc::new(Semaphore::new(OPEN_MAX)),
-            store_call,
+            store_timeout,
             runtime: Handle::current(),
             _user: user,
         })
@@ -91,17 +91,17 @@ impl ZooKeeperStore {
     /// Waits for the connection.
     pub(super) async fn link(&self) -> Option<Arc<Link>> {
         let mut state = self.state.clone();
-        let here = state.wait_for(|state| matches!(state, State::Here(_)));
-        match &*here.await.ok()? {
-            State::Here(link) => Some(Arc::clone(link)),
-            State::Away { .. } => None,
+        let connected = state.wait_for(|state| matches!(state, State::Connected(_)));
+        match &*connected.await.ok()? {
+            State::Connected(link) => Some(Arc::clone(link)),
+            State::Unavailable { .. } => None,
         }
     }
 
     /// Why there was no response.
     fn no_answer(&self) -> String {
         self.trouble().unwrap_or_else(|| {
-            let ms = self.store_call.as_millis();
+            let ms = self.store_timeout.as_millis();
             format!("ZooKeeper did not answer within {ms} ms")
         })
     }
@@ -116,17 +116,17 @@ impl ZooKeeperStore {
             match read(&link, query).await {
                 Ok(snapshot) => return ReadOutcome::Snapshot(snapshot),
                 Err(ReadError::Refused(reason)) => return ReadOutcome::Failed { reason },
-                Err(ReadError::Broken(reason)) if Instant::now() + AGAIN >= end => {
+                Err(ReadError::Broken(reason)) if Instant::now() + RETRY_PAUSE >= end => {
                     return ReadOutcome::Failed { reason };
                 }
-                Err(ReadError::Broken(_)) => tokio::time::sleep(AGAIN).await,
+                Err(ReadError::Broken(_)) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         }
     }
 }
 
 /// Runs a session on its own thread, which the Kerberos library blocks while it waits for a ticket.
-fn run_apart(session: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+fn run_on_own_thread(session: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let thread = thread::Builder::new().name("zookeeper".to_owned());
     thread.spawn(move || runtime.block_on(session)).map(drop)
@@ -175,10 +175,10 @@ impl MetaDataDao for ZooKeeperStore {
                 answer,
                 _permit: permit,
             };
-            Together::send(&self.runtime, link, waiting);
+            Batcher::send(&self.runtime, link, waiting);
             outcome.await.ok()
         };
-        match timeout(self.store_call, call).await {
+        match timeout(self.store_timeout, call).await {
             Ok(Some(outcome)) => outcome,
             Ok(None) | Err(_) if is_sent.load(Ordering::SeqCst) => CommitOutcome::Unknown,
             Ok(None) | Err(_) => CommitOutcome::NotSent {
@@ -188,7 +188,7 @@ impl MetaDataDao for ZooKeeperStore {
     }
 
     async fn read(&self, query: Query) -> ReadOutcome {
-        let end = Instant::now() + self.store_call;
+        let end = Instant::now() + self.store_timeout;
         let call = async {
             let permit = Arc::clone(&self.reads).acquire_owned().await.ok()?;
             let (answer, outcome) = oneshot::channel();
@@ -217,19 +217,19 @@ impl MetaDataDao for ZooKeeperStore {
 
     async fn watch(&self) -> Changes {
         crate::watch(&self.changes, || {
-            matches!(*self.state.borrow(), State::Here(_))
+            matches!(*self.state.borrow(), State::Connected(_))
         })
     }
 
     async fn store_id(&self) -> Option<String> {
-        let link = timeout(self.store_call, self.link()).await.ok()??;
+        let link = timeout(self.store_timeout, self.link()).await.ok()??;
         Some(link.store_id.clone())
     }
 
     fn trouble(&self) -> Option<String> {
         match &*self.state.borrow() {
-            State::Away { reason } => Some(reason.clone()),
-            State::Here(link) => link.refusal.reason(),
+            State::Unavailable { reason } => Some(reason.clone()),
+            State::Connected(link) => link.refusal.reason(),
         }
     }
 }
@@ -241,7 +241,7 @@ impl ZooKeeperStore {
         answer.closed().await;
         let mut state = self.state.clone();
         let _ = state
-            .wait_for(|state| matches!(state, State::Away { .. }))
+            .wait_for(|state| matches!(state, State::Unavailable { .. }))
             .await;
     }
 }

@@ -20,10 +20,11 @@
 //! | a hung server is noticed late, and operations wait | every operation ends within the store timeout |
 //! | operations wait in an unbounded queue | a limited number is admitted, and each counts until its response |
 //! | a response is lost | `Unknown`; the caller reads the record, and looks for its transaction's id |
-//! | a request costs far more than an operation in it | `together.rs` batches the waiting transactions |
+//! | a request costs far more than an operation in it | `batch.rs` batches the waiting transactions |
 //! | a parent folder is missing | it is created ahead of the transaction, on the same connection |
 
 mod access;
+mod batch;
 mod bridge;
 mod children;
 mod client;
@@ -34,7 +35,6 @@ mod multi;
 mod node;
 mod read;
 mod session;
-mod together;
 mod view;
 mod watchers;
 

@@ -99,7 +99,9 @@ const fn makes(operation: &Operation) -> bool {
 }
 
 fn parents(link: &Link, transactions: &[&Transaction]) -> BTreeSet<String> {
-    let all = transactions.iter().flat_map(|one| &one.operations);
+    let all = transactions
+        .iter()
+        .flat_map(|transaction| &transaction.operations);
     all.filter(|operation| makes(operation))
         .flat_map(|operation| link.root.parents(operation.key()))
         .collect()

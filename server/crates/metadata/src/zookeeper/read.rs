@@ -58,7 +58,7 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
             return Ok(snapshot);
         }
     }
-    let asked = link.view.ask(&query.keys);
+    let pending = link.view.begin_read(&query.keys);
     // All of these go out at once, in this order; ZooKeeper answers a session in order.
     let barrier = link.client.sync(link.root.path());
     let keys: Vec<Key> = query.keys.iter().cloned().collect();
@@ -73,7 +73,7 @@ pub(super) async fn read(link: &Link, query: &Query) -> Result<Snapshot, ReadErr
     for found in single.await {
         snapshot.add(found?);
     }
-    link.view.keep(asked, &snapshot.records);
+    link.view.keep(pending, &snapshot.records);
     let mut children: BTreeMap<&Key, Names> = BTreeMap::new();
     for (folder, list) in folders.into_iter().zip(join_all(lists).await) {
         children.insert(folder, list?);
@@ -128,17 +128,17 @@ async fn part(
     room: &mut PageRoom,
     snapshot: &mut Snapshot,
 ) -> Result<(), ReadError> {
-    let most = page.records.max(1);
+    let records_max = page.records.max(1);
     let mut names = behind(page, names).peekable();
     let mut taken = 0;
     let mut largest = 0;
     while names.peek().is_some() {
-        if taken == most {
+        if taken == records_max {
             snapshot.more.insert(folder.clone());
             return Ok(());
         }
         let fitting = room.left().checked_div(largest).unwrap_or(0);
-        let count = fitting.clamp(PAGE_BATCH, BATCH).min(most - taken);
+        let count = fitting.clamp(PAGE_BATCH, BATCH).min(records_max - taken);
         let some = names.by_ref().take(count);
         let keys: Vec<Key> = some.map(|name| folder.child(name)).collect();
         for (key, stored) in batch(link, &keys).await? {

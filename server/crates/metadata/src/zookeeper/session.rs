@@ -6,10 +6,10 @@
 //! than [`RECONNECT_MAX`] is abandoned for a new client: nothing of ours depends on a session, and
 //! the crate's backoff grows to seconds.
 
+use super::batch::Batcher;
 use super::children::Children;
 use super::clock::{StoreClock, stamp};
 use super::node::{CLOCK, Root, STORE};
-use super::together::Together;
 use super::view::{Events, View};
 use super::watchers::Watchers;
 use super::{Login, RECONNECT_MAX, ZooKeeperOptions};
@@ -56,12 +56,12 @@ pub(super) const QUOTA: &str = "its quota is used up: raise it (`setquota` in zk
 #[derive(Clone)]
 pub(super) enum State {
     /// The store is unavailable.
-    Away {
+    Unavailable {
         /// The reason, for users.
         reason: String,
     },
     /// Connected, and the watches are set.
-    Here(Arc<Link>),
+    Connected(Arc<Link>),
 }
 
 /// A connected client, with the state that its operations need.
@@ -73,7 +73,7 @@ pub(super) struct Link {
     pub(super) folders: Arc<Folders>,
     pub(super) refusal: Arc<Refusal>,
     pub(super) view: Arc<View>,
-    pub(super) together: Together,
+    pub(super) batcher: Batcher,
     pub(super) children: Children,
     is_closed: bool,
 }
@@ -177,7 +177,7 @@ impl Session {
                     CONNECT_MAX.as_secs()
                 ),
             };
-            self.away(reason);
+            self.set_unavailable(reason);
             tokio::select! {
                 biased;
                 _ = users.recv() => return,
@@ -202,17 +202,16 @@ impl Session {
     }
 
     /// Marks the store unavailable, and logs the reason if it changed.
-    fn away(&self, reason: String) {
-        let is_news =
-            !matches!(&*self.state.borrow(), State::Away { reason: said } if *said == reason);
+    fn set_unavailable(&self, reason: String) {
+        let is_news = !matches!(&*self.state.borrow(), State::Unavailable { reason: said } if *said == reason);
         if is_news {
             tracing::warn!("the ZooKeeper store is unavailable: {reason}");
-            self.state.send_replace(State::Away { reason });
+            self.state.send_replace(State::Unavailable { reason });
         }
     }
 
     /// Marks the store connected, and returns the cache that this connection's events keep current.
-    fn here(&self, client: &Client, store_id: &str, events: &Events) -> Arc<View> {
+    fn set_connected(&self, client: &Client, store_id: &str, events: &Events) -> Arc<View> {
         let watched = self.options.watched.clone();
         let view = Arc::new(View::new(events.clone(), watched));
         let link = Link {
@@ -223,14 +222,14 @@ impl Session {
             clock: Arc::clone(&self.clock),
             folders: Arc::clone(&self.folders),
             refusal: Arc::clone(&self.refusal),
-            together: Together::default(),
+            batcher: Batcher::default(),
             children: Children::default(),
             is_closed: self.options.login.is_some(),
         };
-        if matches!(&*self.state.borrow(), State::Away { .. }) {
+        if matches!(&*self.state.borrow(), State::Unavailable { .. }) {
             tracing::info!(session = %client.session_id(), "connected to ZooKeeper");
         }
-        self.state.send_replace(State::Here(Arc::new(link)));
+        self.state.send_replace(State::Connected(Arc::new(link)));
         self.changed(Change::Everything);
         view
     }
@@ -305,7 +304,7 @@ impl Session {
             })?;
         }
         let store_id = self.store_id(client).await?;
-        self.ask_time(client)
+        self.refresh_time(client)
             .await
             .map_err(|error| anyhow!(self.trouble("writing into", &error)))?;
         Ok((watchers, store_id))
@@ -362,7 +361,7 @@ impl Session {
     }
 
     /// Writes the clock's node, to get the write's timestamp.
-    async fn ask_time(&self, client: &Client) -> Result<(), Error> {
+    async fn refresh_time(&self, client: &Client) -> Result<(), Error> {
         let path = self.root.own(CLOCK);
         let stat = match client.set_data(&path, b"", None).await {
             Err(Error::NoNode) => {
@@ -388,79 +387,79 @@ impl Session {
         store_id: String,
         users: &mut mpsc::Receiver<()>,
     ) -> Option<String> {
-        let (events, mut asked) = mpsc::unbounded_channel();
-        let mut view = self.here(&client, &store_id, &events);
+        let (events, mut request) = mpsc::unbounded_channel();
+        let mut view = self.set_connected(&client, &store_id, &events);
         // The readers that wait until all earlier events have been processed.
-        let mut asking: Vec<oneshot::Sender<()>> = Vec::new();
+        let mut waiters: Vec<oneshot::Sender<()>> = Vec::new();
         let mut clock_at = Instant::now() + CLOCK_EVERY;
         // The deadline of a reconnect in progress.
-        let mut give_up = None;
+        let mut reconnect_deadline = None;
         loop {
-            let end = give_up.unwrap_or_else(|| Instant::now() + CLOCK_EVERY);
+            let end = reconnect_deadline.unwrap_or_else(|| Instant::now() + CLOCK_EVERY);
             tokio::select! {
                 biased;
                 _ = users.recv() => return None,
-                event = watchers.changed() => match self.noted(&event, &view) {
-                    Noted::Nothing => {}
-                    Noted::Lost => {
+                event = watchers.changed() => match self.on_event(&event, &view) {
+                    Transition::Nothing => {}
+                    Transition::Lost => {
                         view.end();
-                        give_up.get_or_insert(Instant::now() + RECONNECT_MAX);
-                        self.away("the connection to ZooKeeper broke".to_owned());
+                        reconnect_deadline.get_or_insert(Instant::now() + RECONNECT_MAX);
+                        self.set_unavailable("the connection to ZooKeeper broke".to_owned());
                     }
-                    Noted::Back => match timeout(RECONNECT_MAX, self.prepare(&client)).await {
+                    Transition::Back => match timeout(RECONNECT_MAX, self.prepare(&client)).await {
                         Ok(Ok((again, id))) => {
                             // The old watchers are dropped after the new ones are set, so that the
                             // crate does not remove the watches from the server.
                             watchers = again;
-                            give_up = None;
+                            reconnect_deadline = None;
                             view.end();
-                            view = self.here(&client, &id, &events);
+                            view = self.set_connected(&client, &id, &events);
                         }
                         Ok(Err(error)) => return Some(error.to_string()),
                         Err(_) => return Some("ZooKeeper has not answered since the reconnect".to_owned()),
                     },
-                    Noted::Over(reason) => return Some(reason),
+                    Transition::Over(reason) => return Some(reason),
                 },
                 // No event is pending, so all events from before these requests have been
                 // processed.
-                () = std::future::ready(()), if !asking.is_empty() => {
-                    for tell in asking.drain(..) {
-                        let _ = tell.send(());
+                () = std::future::ready(()), if !waiters.is_empty() => {
+                    for waiter in waiters.drain(..) {
+                        let _ = waiter.send(());
                     }
                 }
-                Some(tell) = asked.recv() => asking.push(tell),
-                () = sleep_until(end), if give_up.is_some() => {
+                Some(waiter) = request.recv() => waiters.push(waiter),
+                () = sleep_until(end), if reconnect_deadline.is_some() => {
                     return Some("reconnecting to ZooKeeper takes too long".to_owned());
                 }
                 () = sleep_until(clock_at) => {
                     clock_at = Instant::now() + CLOCK_EVERY;
                     // Other operations report the same failure.
-                    let _ = timeout(RECONNECT_MAX, self.ask_time(&client)).await;
+                    let _ = timeout(RECONNECT_MAX, self.refresh_time(&client)).await;
                 }
             }
         }
     }
 
-    fn noted(&self, event: &WatchedEvent, view: &View) -> Noted {
+    fn on_event(&self, event: &WatchedEvent, view: &View) -> Transition {
         if event.event_type != EventType::Session {
             if let Some(key) = self.root.key(&event.path) {
                 view.changed(&key);
                 self.changed(Change::Record(key));
             }
-            return Noted::Nothing;
+            return Transition::Nothing;
         }
         match event.session_state {
-            SessionState::Disconnected => Noted::Lost,
-            SessionState::SyncConnected | SessionState::ConnectedReadOnly => Noted::Back,
-            SessionState::Expired => Noted::Over("the session expired".to_owned()),
-            SessionState::AuthFailed => Noted::Over(CREDENTIALS.to_owned()),
-            SessionState::Closed => Noted::Over("the session was closed".to_owned()),
+            SessionState::Disconnected => Transition::Lost,
+            SessionState::SyncConnected | SessionState::ConnectedReadOnly => Transition::Back,
+            SessionState::Expired => Transition::Over("the session expired".to_owned()),
+            SessionState::AuthFailed => Transition::Over(CREDENTIALS.to_owned()),
+            SessionState::Closed => Transition::Over("the session was closed".to_owned()),
         }
     }
 }
 
 /// What an event means for the connection.
-enum Noted {
+enum Transition {
     Nothing,
     Lost,
     Back,

@@ -34,20 +34,20 @@ pub(super) struct View {
 struct Inner {
     records: BTreeMap<Key, Known>,
     bytes: usize,
-    asked: u64,
+    pending: u64,
     /// The connection is gone.
     is_over: bool,
 }
 
 enum Known {
     /// The read with this number is in flight, and no event has come since it was sent.
-    Asked(u64),
+    Pending(u64),
     /// The record, or `None` if it is absent.
     Found(Option<Arc<Stored>>),
 }
 
 /// A read whose records may be cached.
-pub(super) struct Asked(BTreeMap<Key, u64>);
+pub(super) struct Pending(BTreeMap<Key, u64>);
 
 impl View {
     pub(super) fn new(events: Events, watched: Watched) -> Self {
@@ -68,9 +68,9 @@ impl View {
     /// Those of the records that exist, as of a barrier that has completed. `None` if one of them
     /// changed.
     pub(super) async fn find(&self, keys: &BTreeSet<Key>) -> Option<BTreeMap<Key, Arc<Stored>>> {
-        let (tell, told) = oneshot::channel();
-        self.events.send(tell).ok()?;
-        told.await.ok()?;
+        let (sender, reply) = oneshot::channel();
+        self.events.send(sender).ok()?;
+        reply.await.ok()?;
         let inner = self.inner();
         let mut found = BTreeMap::new();
         for key in keys {
@@ -79,43 +79,43 @@ impl View {
                     found.insert(key.clone(), Arc::clone(stored));
                 }
                 Known::Found(None) => {}
-                Known::Asked(_) => return None,
+                Known::Pending(_) => return None,
             }
         }
         Some(found)
     }
 
     /// Marks these as being read. Call it before the request is sent.
-    pub(super) fn ask(&self, keys: &BTreeSet<Key>) -> Asked {
+    pub(super) fn begin_read(&self, keys: &BTreeSet<Key>) -> Pending {
         let mut inner = self.inner();
         if inner.records.len() + keys.len() > RECORDS_MAX {
             inner.clear();
         }
         if inner.is_over || keys.len() > RECORDS_MAX {
-            return Asked(BTreeMap::new());
+            return Pending(BTreeMap::new());
         }
-        inner.asked += 1;
-        let now = inner.asked;
+        inner.pending += 1;
+        let now = inner.pending;
         let number = |key: &Key| match inner.records.get(key) {
             // No event has come since the earlier read, so none has come since this one.
-            Some(Known::Asked(number)) => *number,
+            Some(Known::Pending(number)) => *number,
             Some(Known::Found(_)) | None => now,
         };
         // Other keys get no events.
         let keys = keys.iter().filter(|key| self.watched.has(key));
-        let asked: BTreeMap<Key, u64> = keys.map(|key| (key.clone(), number(key))).collect();
-        for (key, number) in &asked {
-            inner.put(key, Known::Asked(*number));
+        let pending: BTreeMap<Key, u64> = keys.map(|key| (key.clone(), number(key))).collect();
+        for (key, number) in &pending {
+            inner.put(key, Known::Pending(*number));
         }
-        Asked(asked)
+        Pending(pending)
     }
 
     /// Caches the result of a read, except for records that changed meanwhile.
-    pub(super) fn keep(&self, asked: Asked, found: &BTreeMap<Key, Arc<Stored>>) {
+    pub(super) fn keep(&self, pending: Pending, found: &BTreeMap<Key, Arc<Stored>>) {
         let mut inner = self.inner();
-        for (key, number) in asked.0 {
+        for (key, number) in pending.0 {
             let is_current =
-                matches!(inner.records.get(&key), Some(Known::Asked(one)) if *one == number);
+                matches!(inner.records.get(&key), Some(Known::Pending(one)) if *one == number);
             if is_current {
                 inner.put(&key, Known::Found(found.get(&key).cloned()));
             }
@@ -165,7 +165,7 @@ impl Known {
     fn bytes(&self) -> usize {
         match self {
             Self::Found(Some(stored)) => stored.value.len(),
-            Self::Found(None) | Self::Asked(_) => 0,
+            Self::Found(None) | Self::Pending(_) => 0,
         }
     }
 }
@@ -182,10 +182,10 @@ mod tests {
     }
 
     fn view_of(watched: Watched) -> View {
-        let (events, mut asked) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
+        let (events, mut pending) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
         tokio::spawn(async move {
-            while let Some(tell) = asked.recv().await {
-                let _ = tell.send(());
+            while let Some(sender) = pending.recv().await {
+                let _ = sender.send(());
             }
         });
         View::new(events, watched)
@@ -211,9 +211,9 @@ mod tests {
         let view = view();
         let both = keys(&["a", "b"]);
         assert!(!view.knows(&both));
-        let asked = view.ask(&both);
+        let pending = view.begin_read(&both);
         assert!(!view.knows(&both) && view.find(&both).await.is_none());
-        view.keep(asked, &found("a", "1"));
+        view.keep(pending, &found("a", "1"));
         assert!(view.knows(&both));
         assert_eq!(view.find(&both).await, Some(found("a", "1")));
         view.changed(&Key::new("b"));
@@ -228,7 +228,7 @@ mod tests {
             folder: Key::new("f"),
         });
         let all = keys(&["a", "b", "f/1"]);
-        view.keep(view.ask(&all), &found("b", "1"));
+        view.keep(view.begin_read(&all), &found("b", "1"));
         assert!(view.knows(&keys(&["a", "f/1"])) && !view.knows(&keys(&["b"])));
     }
 
@@ -236,12 +236,12 @@ mod tests {
     async fn concurrent_change_is_not_cached() {
         let view = view();
         let a = keys(&["a"]);
-        let first = view.ask(&a);
+        let first = view.begin_read(&a);
         view.changed(&Key::new("a"));
-        let second = view.ask(&a);
+        let second = view.begin_read(&a);
         view.keep(first, &found("a", "old"));
         assert!(!view.knows(&a), "the second read may find another one");
-        let third = view.ask(&a);
+        let third = view.begin_read(&a);
         view.keep(second, &found("a", "new"));
         view.keep(third, &found("a", "newer, or the same"));
         assert_eq!(view.find(&a).await, Some(found("a", "new")));
@@ -252,17 +252,17 @@ mod tests {
         let view = view();
         let a = keys(&["a"]);
         let large = "x".repeat(BYTES_MAX + 1);
-        view.keep(view.ask(&a), &found("a", &large));
+        view.keep(view.begin_read(&a), &found("a", &large));
         assert!(!view.knows(&a));
         for number in 0..=RECORDS_MAX {
             let name = number.to_string();
-            view.keep(view.ask(&keys(&[&name])), &BTreeMap::new());
+            view.keep(view.begin_read(&keys(&[&name])), &BTreeMap::new());
         }
         assert!(!view.knows(&keys(&["0"])) && view.knows(&keys(&[&RECORDS_MAX.to_string()])));
-        let asked = view.ask(&a);
+        let pending = view.begin_read(&a);
         view.end();
-        view.keep(asked, &found("a", "1"));
-        view.keep(view.ask(&a), &found("a", "1"));
+        view.keep(pending, &found("a", "1"));
+        view.keep(view.begin_read(&a), &found("a", "1"));
         assert!(!view.knows(&a));
     }
 }

@@ -42,7 +42,7 @@ impl Watchers {
         if let [only] = &mut self.0[..] {
             return only.changed().await;
         }
-        let next = self.0.iter_mut().map(|one| Box::pin(one.changed()));
+        let next = self.0.iter_mut().map(|watcher| Box::pin(watcher.changed()));
         let (event, ..) = select_all(next).await;
         event
     }
@@ -60,7 +60,7 @@ mod tests {
             records: keys(&["cluster", "c/1/context/a"]),
             folder: Key::new("c/1/job/a"),
         };
-        for (key, all, one) in [
+        for (key, all, in_part) in [
             ("cluster", true, true),
             ("c/1/context/a", true, true),
             ("c/1/context/b", true, false),
@@ -70,7 +70,7 @@ mod tests {
             let key = Key::new(key);
             assert_eq!(
                 [Watched::All.has(&key), part.has(&key)],
-                [all, one],
+                [all, in_part],
                 "{key}"
             );
         }

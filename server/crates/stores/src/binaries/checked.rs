@@ -133,7 +133,10 @@ mod tests {
         for name in [&good, "result-of.old"] {
             assert_eq!(read(&store, name).await.unwrap(), b"[1]");
         }
-        let told = read(&store, &bad).await.unwrap_err().to_string();
-        assert!(told.contains(&bad) && told.contains("damaged"), "{told}");
+        let message = read(&store, &bad).await.unwrap_err().to_string();
+        assert!(
+            message.contains(&bad) && message.contains("damaged"),
+            "{message}"
+        );
     }
 }

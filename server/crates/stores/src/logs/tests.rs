@@ -157,7 +157,11 @@ async fn slow_log_is_rarely_rewritten() {
         let starts = log.line_starts();
         assert_eq!(starts.len(), log.segments.len() + 1);
         assert!(starts.iter().all(|(offset, lines)| offset / 100 == *lines));
-        written.extend(log.segments.iter().map(|one| (one.start, one.end)));
+        written.extend(
+            log.segments
+                .iter()
+                .map(|segment| (segment.start, segment.end)),
+        );
     }
     let written: u64 = written.iter().map(|(start, end)| end - start).sum();
     assert!(

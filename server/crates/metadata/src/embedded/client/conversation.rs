@@ -6,7 +6,7 @@ use super::super::frame::{
     encode, take,
 };
 use super::super::link::{HUNG_AFTER, Link};
-use super::Ask;
+use super::Operation;
 use crate::watched::Watched;
 use bytes::BytesMut;
 use doyen_core::store::transaction::{Change, CommitOutcome};
@@ -21,15 +21,15 @@ use tokio::time::{Instant, sleep_until};
 const OUT_BYTES_MAX: usize = 1024 * 1024;
 /// How often silence is checked while a response is due. An idle client sets no timer, since each
 /// would wake the machine.
-const LOOK: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The state that outlasts a connection.
 pub(super) struct Conversation {
-    asks: mpsc::Receiver<Ask>,
+    operations: mpsc::Receiver<Operation>,
     changes: broadcast::Sender<Change>,
     watched: Watched,
     /// Requests to write first: reads whose connection broke, and commits that were not written.
-    again: VecDeque<Ask>,
+    resend: VecDeque<Operation>,
     open: BTreeMap<u64, Open>,
     next_id: u64,
     /// Bytes written on this connection.
@@ -38,7 +38,7 @@ pub(super) struct Conversation {
 }
 
 struct Open {
-    ask: Ask,
+    operation: Operation,
     /// Where its frame begins in the connection's stream.
     begins: u64,
 }
@@ -60,15 +60,15 @@ pub(super) enum Closed {
 
 impl Conversation {
     pub(super) fn new(
-        asks: mpsc::Receiver<Ask>,
+        operations: mpsc::Receiver<Operation>,
         changes: broadcast::Sender<Change>,
         watched: Watched,
     ) -> Self {
         Self {
-            asks,
+            operations,
             changes,
             watched,
-            again: VecDeque::new(),
+            resend: VecDeque::new(),
             open: BTreeMap::new(),
             next_id: 0,
             written: 0,
@@ -78,7 +78,7 @@ impl Conversation {
 
     /// Whether the last clone of the client is gone.
     pub(super) fn is_unused(&self) -> bool {
-        self.asks.is_closed() && self.asks.is_empty()
+        self.operations.is_closed() && self.operations.is_empty()
     }
 
     /// Notifies watchers, if there are any.
@@ -88,10 +88,10 @@ impl Conversation {
 
     /// Drops requests that have timed out, to make room while the store is unavailable.
     pub(super) fn drop_forgotten(&mut self) {
-        self.again.retain(|ask| !ask.is_forgotten());
-        while self.again.len() < OPEN_MAX {
-            match self.asks.try_recv() {
-                Ok(ask) => self.again.push_back(ask),
+        self.resend.retain(|operation| !operation.is_forgotten());
+        while self.resend.len() < OPEN_MAX {
+            match self.operations.try_recv() {
+                Ok(operation) => self.resend.push_back(operation),
                 Err(_) => break,
             }
         }
@@ -110,30 +110,30 @@ impl Conversation {
     /// After a connection ends, commits that may have been applied are unknown, and the other
     /// requests are sent again.
     pub(super) fn settle(&mut self) {
-        let mut again = VecDeque::new();
+        let mut resend = VecDeque::new();
         for open in std::mem::take(&mut self.open).into_values() {
             let was_written = open.begins < self.written;
-            match open.ask {
-                Ask::Commit { answer, .. } if was_written => {
+            match open.operation {
+                Operation::Commit { answer, .. } if was_written => {
                     let _ = answer.send(CommitOutcome::Unknown);
                 }
-                Ask::Commit {
+                Operation::Commit {
                     transaction,
                     permit,
                     answer,
                 } => {
                     permit.give_back();
-                    again.push_back(Ask::Commit {
+                    resend.push_back(Operation::Commit {
                         transaction,
                         permit,
                         answer,
                     });
                 }
-                read @ Ask::Read { .. } => again.push_back(read),
+                read @ Operation::Read { .. } => resend.push_back(read),
             }
         }
-        again.append(&mut self.again);
-        self.again = again;
+        resend.append(&mut self.resend);
+        self.resend = resend;
     }
 
     async fn talk(
@@ -155,8 +155,8 @@ impl Conversation {
                 self.answered(answer);
             }
             while self.has_room() {
-                match self.again.pop_front() {
-                    Some(ask) => self.write(ask),
+                match self.resend.pop_front() {
+                    Some(operation) => self.write(operation),
                     None => break,
                 }
             }
@@ -173,15 +173,15 @@ impl Conversation {
                 read = source.read_buf(&mut received) => if read? == 0 {
                     return Ok(Closed::ByStore);
                 },
-                ask = self.asks.recv(), if has_room => match ask {
-                    Some(ask) => self.write(ask),
+                operation = self.operations.recv(), if has_room => match operation {
+                    Some(operation) => self.write(operation),
                     None => return Ok(Closed::Unused),
                 },
-                said = Silence::look(&mut silence) => match said {
-                    Say::Nothing => {}
-                    Say::Ping => self.push(&Request::Ping)?,
-                    Say::Hung if is_spared() => silence = None,
-                    Say::Hung => return Ok(Closed::Hung),
+                verdicts = Silence::check(&mut silence) => match verdicts {
+                    Verdict::Nothing => {}
+                    Verdict::Ping => self.push(&Request::Ping)?,
+                    Verdict::Hung if is_spared() => silence = None,
+                    Verdict::Hung => return Ok(Closed::Hung),
                 },
             }
         }
@@ -191,30 +191,30 @@ impl Conversation {
         self.open.len() < OPEN_MAX && self.out.len() < OUT_BYTES_MAX
     }
 
-    fn write(&mut self, ask: Ask) {
+    fn write(&mut self, operation: Operation) {
         // If the caller has timed out, it holds the permit and has reported "not sent".
-        let void = matches!(&ask, Ask::Commit { permit, .. } if !permit.take());
-        if void || ask.is_forgotten() {
+        let void = matches!(&operation, Operation::Commit { permit, .. } if !permit.take());
+        if void || operation.is_forgotten() {
             return;
         }
         let id = self.next_id;
         self.next_id += 1;
         let begins = self.written + u64::try_from(self.out.len()).unwrap_or(0);
-        let request = match &ask {
-            Ask::Commit { transaction, .. } => Request::Commit {
+        let request = match &operation {
+            Operation::Commit { transaction, .. } => Request::Commit {
                 id,
                 transaction: transaction.clone(),
             },
-            Ask::Read { query, .. } => Request::Read {
+            Operation::Read { query, .. } => Request::Read {
                 id,
                 query: query.clone(),
             },
         };
         match self.push(&request) {
             Ok(()) => {
-                self.open.insert(id, Open { ask, begins });
+                self.open.insert(id, Open { operation, begins });
             }
-            Err(e) => ask.refuse(e.to_string()),
+            Err(e) => operation.refuse(e.to_string()),
         }
     }
 
@@ -227,12 +227,16 @@ impl Conversation {
     fn answered(&mut self, answer: Answer) {
         match answer {
             Answer::Committed { id, outcome } => {
-                if let Some(Ask::Commit { answer, .. }) = self.open.remove(&id).map(|o| o.ask) {
+                if let Some(Operation::Commit { answer, .. }) =
+                    self.open.remove(&id).map(|o| o.operation)
+                {
                     let _ = answer.send(outcome);
                 }
             }
             Answer::Read { id, outcome } => {
-                if let Some(Ask::Read { answer, .. }) = self.open.remove(&id).map(|o| o.ask) {
+                if let Some(Operation::Read { answer, .. }) =
+                    self.open.remove(&id).map(|o| o.operation)
+                {
                     let _ = answer.send(outcome);
                 }
             }
@@ -257,7 +261,7 @@ struct Silence {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Say {
+enum Verdict {
     Nothing,
     Ping,
     Hung,
@@ -272,30 +276,30 @@ impl Silence {
     }
 
     /// Waits for the next check, or forever while no response is due.
-    async fn look(silence: &mut Option<Self>) -> Say {
+    async fn check(silence: &mut Option<Self>) -> Verdict {
         let Some(silence) = silence else {
             return std::future::pending().await;
         };
-        sleep_until(silence.looked + LOOK).await;
-        silence.say(Instant::now())
+        sleep_until(silence.looked + CHECK_INTERVAL).await;
+        silence.verdict(Instant::now())
     }
 
     /// The result of one periodic check.
-    fn say(&mut self, now: Instant) -> Say {
-        let late = now - self.looked > LOOK * 4;
+    fn verdict(&mut self, now: Instant) -> Verdict {
+        let late = now - self.looked > CHECK_INTERVAL * 4;
         self.looked = now;
         match &mut self.pinged {
             // This process was paused or starved. The response may be waiting unread, so the count
             // restarts.
             Some(pinged) if late => {
                 *pinged = now;
-                Say::Nothing
+                Verdict::Nothing
             }
-            Some(pinged) if now - *pinged >= HUNG_AFTER => Say::Hung,
-            Some(_) => Say::Nothing,
+            Some(pinged) if now - *pinged >= HUNG_AFTER => Verdict::Hung,
+            Some(_) => Verdict::Nothing,
             None => {
                 self.pinged = Some(now);
-                Say::Ping
+                Verdict::Ping
             }
         }
     }
@@ -306,35 +310,41 @@ mod tests {
     use super::*;
 
     /// Checks for `ms` milliseconds, and returns each result with its time in milliseconds.
-    fn looks(silence: &mut Silence, from: Instant, ms: u64) -> Vec<(u128, Say)> {
-        let times = (1..=ms / 200).map(|n| from + LOOK * u32::try_from(n).unwrap());
-        let said = times.map(|now| ((now - from).as_millis(), silence.say(now)));
-        said.filter(|(_, say)| *say != Say::Nothing).collect()
+    fn checks(silence: &mut Silence, from: Instant, ms: u64) -> Vec<(u128, Verdict)> {
+        let times = (1..=ms / 200).map(|n| from + CHECK_INTERVAL * u32::try_from(n).unwrap());
+        let verdicts = times.map(|now| ((now - from).as_millis(), silence.verdict(now)));
+        verdicts
+            .filter(|(_, verdict)| *verdict != Verdict::Nothing)
+            .collect()
     }
 
     #[test]
     fn silent_store_is_pinged_then_hung() {
         let start = Instant::now();
-        let said = looks(&mut Silence::new(start), start, 2_200);
-        assert_eq!(said, [(200, Say::Ping), (2_200, Say::Hung)]);
+        let verdicts = checks(&mut Silence::new(start), start, 2_200);
+        assert_eq!(verdicts, [(200, Verdict::Ping), (2_200, Verdict::Hung)]);
     }
 
     #[test]
     fn paused_client_restarts_the_count() {
         let start = Instant::now();
         let mut silence = Silence::new(start);
-        assert_eq!(looks(&mut silence, start, 200), [(200, Say::Ping)]);
+        assert_eq!(checks(&mut silence, start, 200), [(200, Verdict::Ping)]);
         let awake = start + Duration::from_secs(60);
-        assert_eq!(silence.say(awake), Say::Nothing);
-        assert_eq!(looks(&mut silence, awake, 2_000), [(2_000, Say::Hung)]);
+        assert_eq!(silence.verdict(awake), Verdict::Nothing);
+        assert_eq!(checks(&mut silence, awake, 2_000), [(2_000, Verdict::Hung)]);
     }
 
     #[tokio::test]
     async fn idle_client_sets_no_timer() {
         let mut silence = None;
-        let look = Silence::look(&mut silence);
-        assert!(tokio::time::timeout(LOOK * 2, look).await.is_err());
+        let check = Silence::check(&mut silence);
+        assert!(
+            tokio::time::timeout(CHECK_INTERVAL * 2, check)
+                .await
+                .is_err()
+        );
         let mut silence = Some(Silence::new(Instant::now()));
-        assert_eq!(Silence::look(&mut silence).await, Say::Ping);
+        assert_eq!(Silence::check(&mut silence).await, Verdict::Ping);
     }
 }

@@ -28,33 +28,33 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 /// The default timeout of one store operation.
-const STORE_CALL: Duration = Duration::from_millis(800);
+const STORE_TIMEOUT: Duration = Duration::from_millis(800);
 /// Capacity of the request queue. Further callers wait, up to their timeout.
-const ASKS_MAX: usize = 512;
+const QUEUED_MAX: usize = 512;
 /// A watcher that lags by more events than this gets [`Change::Everything`].
 const EVENTS_MAX: usize = 1024;
 
 /// The embedded store of a data directory. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct EmbeddedStore {
-    asks: mpsc::Sender<Ask>,
+    operations: mpsc::Sender<Operation>,
     changes: broadcast::Sender<Change>,
     state: watch::Receiver<State>,
     refusal: Arc<Refusal>,
     folder: PathBuf,
-    store_call: Duration,
+    store_timeout: Duration,
 }
 
 /// The state of the connection.
 #[derive(Clone, Debug)]
 enum State {
     /// The store is unavailable.
-    Away {
+    Unavailable {
         /// The reason, for users.
         reason: String,
     },
     /// Connected, and receiving events.
-    Here {
+    Connected {
         /// The store's id.
         store_id: String,
     },
@@ -62,7 +62,7 @@ enum State {
 
 /// A request that is queued for the connection.
 #[derive(Debug)]
-enum Ask {
+enum Operation {
     Commit {
         transaction: Transaction,
         permit: Permit,
@@ -74,7 +74,7 @@ enum Ask {
     },
 }
 
-impl Ask {
+impl Operation {
     /// Whether the caller has stopped waiting.
     fn is_forgotten(&self) -> bool {
         match self {
@@ -140,36 +140,36 @@ impl EmbeddedStore {
             _ => std::path::absolute(&program)
                 .map_err(StoreError::file(&program, "finding its absolute path"))?,
         };
-        let (asks, waiting) = mpsc::channel(ASKS_MAX);
+        let (operations, waiting) = mpsc::channel(QUEUED_MAX);
         let changes = broadcast::Sender::new(EVENTS_MAX);
         let path = folder.path().to_owned();
         let dialler = Dialler::new(folder, program, watched != Watched::All);
-        let (tell, state) = watch::channel(State::Away {
+        let (sender, state) = watch::channel(State::Unavailable {
             reason: dialler.reason.clone(),
         });
         let conversation = Conversation::new(waiting, changes.clone(), watched);
-        tokio::spawn(stay_connected(dialler, conversation, tell));
+        tokio::spawn(stay_connected(dialler, conversation, sender));
         Ok(Self {
-            asks,
+            operations,
             changes,
             state,
             refusal: Arc::new(Refusal::new("embedded")),
             folder: path,
-            store_call: STORE_CALL,
+            store_timeout: STORE_TIMEOUT,
         })
     }
 
     /// Sets the timeout of one store operation (`doyen.times.store-timeout`).
     #[must_use]
-    pub fn with_store_call(mut self, bound: Duration) -> Self {
-        self.store_call = bound;
+    pub fn with_store_call(mut self, store_timeout: Duration) -> Self {
+        self.store_timeout = store_timeout;
         self
     }
 
     /// Why there was no response.
     fn no_answer(&self) -> String {
         self.trouble().unwrap_or_else(|| {
-            let ms = self.store_call.as_millis();
+            let ms = self.store_timeout.as_millis();
             format!("the embedded store did not answer within {ms} ms")
         })
     }
@@ -183,16 +183,16 @@ impl MetaDataDao for EmbeddedStore {
         }
         let permit = Permit::default();
         let (answer, outcome) = oneshot::channel();
-        let ask = Ask::Commit {
+        let operation = Operation::Commit {
             transaction,
             permit: permit.clone(),
             answer,
         };
         let call = async {
-            self.asks.send(ask).await.ok()?;
+            self.operations.send(operation).await.ok()?;
             outcome.await.ok()
         };
-        match timeout(self.store_call, call).await {
+        match timeout(self.store_timeout, call).await {
             Ok(Some(outcome)) => {
                 self.refusal.note(&outcome);
                 outcome
@@ -207,10 +207,13 @@ impl MetaDataDao for EmbeddedStore {
     async fn read(&self, query: Query) -> ReadOutcome {
         let (answer, outcome) = oneshot::channel();
         let call = async {
-            self.asks.send(Ask::Read { query, answer }).await.ok()?;
+            self.operations
+                .send(Operation::Read { query, answer })
+                .await
+                .ok()?;
             outcome.await.ok()
         };
-        match timeout(self.store_call, call).await {
+        match timeout(self.store_timeout, call).await {
             Ok(Some(outcome)) => outcome,
             Ok(None) | Err(_) => ReadOutcome::Failed {
                 reason: self.no_answer(),
@@ -220,16 +223,16 @@ impl MetaDataDao for EmbeddedStore {
 
     async fn watch(&self) -> Changes {
         crate::watch(&self.changes, || {
-            matches!(*self.state.borrow(), State::Here { .. })
+            matches!(*self.state.borrow(), State::Connected { .. })
         })
     }
 
     async fn store_id(&self) -> Option<String> {
         let mut state = self.state.clone();
-        let here = state.wait_for(|state| matches!(state, State::Here { .. }));
-        match &*timeout(self.store_call, here).await.ok()?.ok()? {
-            State::Here { store_id } => Some(store_id.clone()),
-            State::Away { .. } => None,
+        let connected = state.wait_for(|state| matches!(state, State::Connected { .. }));
+        match &*timeout(self.store_timeout, connected).await.ok()?.ok()? {
+            State::Connected { store_id } => Some(store_id.clone()),
+            State::Unavailable { .. } => None,
         }
     }
 
@@ -241,8 +244,10 @@ impl MetaDataDao for EmbeddedStore {
 
     fn trouble(&self) -> Option<String> {
         match &*self.state.borrow() {
-            State::Away { reason } => Some(format!("the embedded store is unavailable: {reason}")),
-            State::Here { .. } => self.refusal.reason(),
+            State::Unavailable { reason } => {
+                Some(format!("the embedded store is unavailable: {reason}"))
+            }
+            State::Connected { .. } => self.refusal.reason(),
         }
     }
 }
@@ -251,21 +256,21 @@ impl MetaDataDao for EmbeddedStore {
 async fn stay_connected(
     mut dialler: Dialler,
     mut conversation: Conversation,
-    tell: watch::Sender<State>,
+    sender: watch::Sender<State>,
 ) {
     while !conversation.is_unused() {
         let link = match dialler.dial().await {
             Dialled::Link(link) => *link,
             Dialled::Later(later) => {
                 let reason = dialler.reason.clone();
-                tell.send_replace(State::Away { reason });
+                sender.send_replace(State::Unavailable { reason });
                 conversation.drop_forgotten();
                 pause(later).await;
                 continue;
             }
         };
         let process = link.process.clone();
-        tell.send_replace(State::Here {
+        sender.send_replace(State::Connected {
             store_id: link.store_id.clone(),
         });
         conversation.changed(Change::Everything);
@@ -278,7 +283,7 @@ async fn stay_connected(
             tracing::info!("the embedded store is unavailable: {reason}");
         }
         dialler.reason.clone_from(&reason);
-        tell.send_replace(State::Away { reason });
+        sender.send_replace(State::Unavailable { reason });
         conversation.settle();
     }
 }

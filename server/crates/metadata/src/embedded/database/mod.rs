@@ -363,11 +363,11 @@ fn find_page(
          FROM records WHERE folder = ?1 AND name > ?2 ORDER BY name"
     };
     let mut sql = connection.prepare_cached(sql)?;
-    let most = page.records.max(1);
+    let records_max = page.records.max(1);
     let rows = sql.query_map(params![format!("{folder}/"), page.start()], stored)?;
     for (index, row) in rows.enumerate() {
         let (stored, name) = row?;
-        if index == most || !room.takes(&name, &stored.value) {
+        if index == records_max || !room.takes(&name, &stored.value) {
             snapshot.more.insert(folder.clone());
             break;
         }

@@ -226,7 +226,7 @@ async fn evicts_least_recently_used() {
     assert_eq!(fs::read(&large).unwrap().len(), 251);
     assert!(paths.iter().all(|(_, path)| !path.exists()) && foreign.exists());
     cache.fetch(&dao, &hash, "jar").await.unwrap();
-    assert!(!large.exists(), "what is above the bound goes first");
+    assert!(!large.exists(), "what is above the limit goes first");
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Finds the addresses of NameNodes, so that the crate need not look up or dial what is silent.
 //! It does both in tasks that outlive their caller and have no timeout.
 
+use super::failure::{Failure, Kind};
 use super::site::Site;
-use super::trouble::{Kind, Trouble};
 use crate::binaries::environment::variable;
 use doyen_support::net::dial::{self, DialError, Resolver, Step};
 use futures_util::stream::FuturesUnordered;
@@ -28,7 +28,7 @@ pub(super) async fn locate(
     site: &Site,
     resolver: &Resolver,
     timeout: Duration,
-) -> Result<Addresses, Trouble> {
+) -> Result<Addresses, Failure> {
     let mut attempts = FuturesUnordered::new();
     for (_, name_node) in name_nodes(site) {
         attempts.push(connect(name_node, resolver, timeout));
@@ -36,7 +36,10 @@ pub(super) async fn locate(
     let mut failures = Vec::new();
     let found = dial::first_successes(&mut attempts, &mut failures).await;
     if found.is_empty() {
-        return Err(Trouble::new(Kind::Away, dial::describe_all(&failures)));
+        return Err(Failure::new(
+            Kind::Unavailable,
+            dial::describe_all(&failures),
+        ));
     }
     Ok(found.into_iter().collect())
 }

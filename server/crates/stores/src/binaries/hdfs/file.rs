@@ -1,8 +1,8 @@
 //! Reads one file of any HDFS: an `hdfs:` entry of a class path.
 
 use super::HdfsOptions;
+use super::failure::{Failure, Kind};
 use super::names::NameNodes;
-use super::trouble::{Kind, Trouble};
 use bytes::Bytes;
 use doyen_runtime::store::BinaryError;
 use doyen_support::net::dial::USER_NAMES;
@@ -32,12 +32,12 @@ async fn send(options: HdfsOptions, pieces: &mpsc::Sender<Bytes>) -> io::Result<
     names.resolver = &USER_NAMES;
     let url = &names.site.url;
     let path = &names.site.folder;
-    let describe = |trouble: Trouble| match trouble.kind {
+    let describe = |failure: Failure| match failure.kind {
         Kind::Missing => io::Error::other(format!("HDFS at {url} has no file {path}")),
         Kind::Denied => io::Error::other(format!(
             "HDFS at {url} does not let the server's user read {path}"
         )),
-        _ => match trouble.at(url, path) {
+        _ => match failure.at(url, path) {
             BinaryError::Backend(error) => error,
             other => io::Error::other(other),
         },
@@ -47,10 +47,10 @@ async fn send(options: HdfsOptions, pieces: &mpsc::Sender<Bytes>) -> io::Result<
     let limit = names.data_step();
     loop {
         let next = timeout(limit, content.next()).await;
-        let Some(piece) = next.map_err(|_| describe(Trouble::stalled(limit)))? else {
+        let Some(piece) = next.map_err(|_| describe(Failure::stalled(limit)))? else {
             return Ok(());
         };
-        let piece = piece.map_err(|error| describe(Trouble::of_data(error)))?;
+        let piece = piece.map_err(|error| describe(Failure::of_data(error)))?;
         if pieces.send(piece).await.is_err() {
             return Ok(());
         }

@@ -1,9 +1,9 @@
 //! Reads the files of a folder that is not ours. Unlike the store, it creates nothing there.
 
 use super::HdfsOptions;
+use super::failure::Failure;
 use super::names::NameNodes;
 use super::store::{stream_of, there};
-use super::trouble::Trouble;
 use anyhow::anyhow;
 use doyen_runtime::store::{BinaryError, Content};
 
@@ -20,7 +20,7 @@ impl HdfsFolder {
         match there(names.status(&folder).await) {
             Ok(Some(_)) => Ok(Self { names }),
             Ok(None) => Err(anyhow!("{url}{folder} does not exist")),
-            Err(trouble) => Err(anyhow!("{}", trouble.at(url, &folder))),
+            Err(failure) => Err(anyhow!("{}", failure.at(url, &folder))),
         }
     }
 
@@ -30,8 +30,8 @@ impl HdfsFolder {
         let url = site.url.clone();
         let path = format!("{}/{path}", site.folder);
         let found = there(self.names.read(&path).await);
-        let at = move |trouble: &Trouble| trouble.at(&url, &path);
-        let reader = found.map_err(|trouble| at(&trouble))?;
+        let at = move |failure: &Failure| failure.at(&url, &path);
+        let reader = found.map_err(|failure| at(&failure))?;
         Ok(reader.map(|reader| stream_of(&reader, self.names.data_step(), at)))
     }
 }

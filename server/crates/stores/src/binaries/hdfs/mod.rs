@@ -36,6 +36,7 @@
 //! `kadmin.local modprinc -allow_forwardable PRINCIPAL` prevents that.
 
 mod dial;
+mod failure;
 mod file;
 mod folder;
 mod login;
@@ -46,7 +47,6 @@ pub mod quota;
 mod reach;
 mod site;
 mod store;
-mod trouble;
 mod upload;
 
 pub use file::read_file;

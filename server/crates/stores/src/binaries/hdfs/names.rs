@@ -5,8 +5,8 @@
 //! client starts with the one that responds.
 
 use super::dial::{self, Addresses, ProbeRuntime};
+use super::failure::{Failure, Kind};
 use super::site::Site;
-use super::trouble::{Kind, Trouble};
 use super::{HdfsConfigError, HdfsOptions};
 use doyen_support::net::dial::{Resolver, SITE_NAMES};
 use futures_util::StreamExt;
@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 /// The pause before a request is retried.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long a reading of the NameNode's clock is used.
 const CLOCK_HOLDS: Duration = Duration::from_secs(600);
 /// Java's `-1`, which leaves a time unchanged.
@@ -100,7 +100,7 @@ impl NameNodes {
 
     /// Retries a request until it gets a response, for two timeouts, or three in safe mode. A
     /// request may be applied and then repeated, so callers must tolerate that.
-    pub(super) async fn ask<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T, Trouble>
+    pub(super) async fn ask<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T, Failure>
     where
         F: Future<Output = hdfs_native::Result<T>>,
     {
@@ -108,30 +108,33 @@ impl NameNodes {
         loop {
             let located = self.locate().await;
             let current = self.current();
-            let trouble = match located {
-                Err(trouble) => trouble,
+            let failure = match located {
+                Err(failure) => failure,
                 Ok(()) => match timeout(self.call(), call(current.client)).await {
                     Ok(Ok(answer)) => return Ok(answer),
-                    Ok(Err(error)) => Trouble::from(error),
-                    Err(_) => self.connect_anew(current.number).await,
+                    Ok(Err(error)) => Failure::from(error),
+                    Err(_) => self.reconnect(current.number).await,
                 },
             };
-            if matches!(trouble.kind, Kind::Away | Kind::HungUp | Kind::Standby) {
+            if matches!(
+                failure.kind,
+                Kind::Unavailable | Kind::HungUp | Kind::Standby
+            ) {
                 self.is_located.store(false, Ordering::Relaxed);
             }
-            let patience = match trouble.kind {
+            let patience = match failure.kind {
                 Kind::SafeMode => self.call().saturating_mul(3),
                 _ => self.call().saturating_mul(2),
             };
-            if !trouble.may_pass() || begun.elapsed() >= patience {
-                return Err(trouble);
+            if !failure.may_pass() || begun.elapsed() >= patience {
+                return Err(failure);
             }
-            sleep(AGAIN_AFTER).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 
     /// Gives the client the addresses at which the NameNodes accept connections now.
-    async fn locate(&self) -> Result<(), Trouble> {
+    async fn locate(&self) -> Result<(), Failure> {
         if self.is_located.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -151,18 +154,18 @@ impl NameNodes {
     /// Replaces the client after a timeout, since a partitioned connection stays silent for minutes
     /// after the network has healed. The new client tries the active NameNode of a pair first.
     /// While none responds the old client stays, because the crate would not close its connection.
-    async fn connect_anew(&self, silent: u64) -> Trouble {
+    async fn reconnect(&self, silent: u64) -> Failure {
         if self.current().number != silent {
-            return Trouble::silent(self.call());
+            return Failure::silent(self.call());
         }
         let called = Instant::now();
         self.is_located.store(false, Ordering::Relaxed);
-        if let Err(trouble) = self.locate().await {
-            return trouble;
+        if let Err(failure) = self.locate().await {
+            return failure;
         }
         let mut last = self.connecting.lock().await;
         if last.is_none_or(|at| at < called) {
-            if let Some(id) = self.one_that_has("/").await {
+            if let Some(id) = self.name_node_with("/").await {
                 if self.site.service.is_some() {
                     tracing::warn!("a NameNode does not answer; failing over to `{id}`");
                 }
@@ -170,7 +173,7 @@ impl NameNodes {
             }
             *last = Some(Instant::now());
         }
-        Trouble::silent(self.call())
+        Failure::silent(self.call())
     }
 
     /// A client that asks this NameNode of a pair first.
@@ -204,7 +207,7 @@ impl NameNodes {
         if self.site.service.is_none() {
             return false;
         }
-        let found = self.one_that_has(path).await;
+        let found = self.name_node_with(path).await;
         if let Some(id) = found {
             tracing::warn!("`{id}` has {path}, which another NameNode lacks; failing over to it");
             self.begin_with(found);
@@ -213,12 +216,12 @@ impl NameNodes {
     }
 
     /// The first NameNode that responds as active and has this path. Each is queried separately.
-    async fn one_that_has(&self, path: &str) -> Option<&str> {
+    async fn name_node_with(&self, path: &str) -> Option<&str> {
         let runtime = &ProbeRuntime::start();
         let addresses = &self.current().addresses;
-        let mut asked = FuturesUnordered::new();
+        let mut probes = FuturesUnordered::new();
         for (id, address) in dial::name_nodes(&self.site) {
-            asked.push(async move {
+            probes.push(async move {
                 let url = format!("hdfs://{address}");
                 let client = build(
                     &self.options,
@@ -233,7 +236,7 @@ impl NameNodes {
                 matches!(answer, Ok(Ok(_))).then_some(id)
             });
         }
-        while let Some(answer) = asked.next().await {
+        while let Some(answer) = probes.next().await {
             if answer.is_some() {
                 return answer;
             }
@@ -241,18 +244,18 @@ impl NameNodes {
         None
     }
 
-    pub(super) async fn status(&self, path: &str) -> Result<FileStatus, Trouble> {
+    pub(super) async fn status(&self, path: &str) -> Result<FileStatus, Failure> {
         self.ask(|client| async move { client.get_file_info(path).await })
             .await
     }
 
-    pub(super) async fn read(&self, path: &str) -> Result<FileReader, Trouble> {
+    pub(super) async fn read(&self, path: &str) -> Result<FileReader, Failure> {
         self.ask(|client| async move { client.read(path).await })
             .await
     }
 
     /// Removes a file. A missing file is no error.
-    pub(super) async fn delete(&self, path: &str) -> Result<(), Trouble> {
+    pub(super) async fn delete(&self, path: &str) -> Result<(), Failure> {
         self.ask(|client| async move { client.delete(path, false).await })
             .await
             .map(|_| ())
@@ -260,10 +263,10 @@ impl NameNodes {
 
     /// Renames a file unless the target exists. Creates a missing folder, and recognises an earlier
     /// rename whose response was lost.
-    pub(super) async fn rename(&self, from: &str, to: &str) -> Result<(), Trouble> {
+    pub(super) async fn rename(&self, from: &str, to: &str) -> Result<(), Failure> {
         let rename = || self.ask(|client| async move { client.rename(from, to, false).await });
         let missing = match rename().await {
-            Err(trouble) if trouble.kind == Kind::Missing => trouble,
+            Err(failure) if failure.kind == Kind::Missing => failure,
             renamed => return renamed,
         };
         if self.status(from).await.is_ok() {
@@ -278,12 +281,12 @@ impl NameNodes {
 
     /// Creates the folder for temporary files. A user who may do that may store objects, once HDFS
     /// has left safe mode.
-    pub(super) async fn prepare(&self) -> Result<(), Trouble> {
+    pub(super) async fn prepare(&self) -> Result<(), Failure> {
         self.make_folder(&self.temporaries()).await
     }
 
     /// Creates an empty file and deletes it. Nothing else shows an encryption zone to a user.
-    pub(super) async fn create_empty_file(&self) -> Result<(), Trouble> {
+    pub(super) async fn create_empty_file(&self) -> Result<(), Failure> {
         self.ask(|client| async move {
             let path = self.temporary();
             client
@@ -296,20 +299,20 @@ impl NameNodes {
         .await
     }
 
-    async fn make_folder(&self, path: &str) -> Result<(), Trouble> {
+    async fn make_folder(&self, path: &str) -> Result<(), Failure> {
         self.ask(|client| async move { client.mkdirs(path, FOLDER_MODE, true).await })
             .await
     }
 
     /// Resets a file's age.
-    pub(super) async fn renew(&self, path: &str) -> Result<(), Trouble> {
+    pub(super) async fn renew(&self, path: &str) -> Result<(), Failure> {
         let now = self.now().await?;
         self.ask(|client| async move { client.set_times(path, now, UNCHANGED).await })
             .await
     }
 
     /// The time since a file was written or renewed.
-    pub(super) async fn age(&self, file: &FileStatus) -> Result<Duration, Trouble> {
+    pub(super) async fn age(&self, file: &FileStatus) -> Result<Duration, Failure> {
         let now = self.now().await?;
         let age = now.saturating_sub(file.modification_time);
         Ok(Duration::from_millis(age))
@@ -317,7 +320,7 @@ impl NameNodes {
 
     /// The time on the NameNode's clock. No request returns it, so this creates a folder and reads
     /// its timestamp.
-    async fn now(&self) -> Result<u64, Trouble> {
+    async fn now(&self) -> Result<u64, Failure> {
         let known = *self.clock.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, said)) = known.filter(|(at, _)| at.elapsed() < CLOCK_HOLDS) {
             let since = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);

@@ -1,20 +1,20 @@
 //! Probes HDFS periodically, so that callers learn its availability without waiting.
 
 use super::HdfsOptions;
+use super::failure::Kind;
 use super::names::NameNodes;
-use super::trouble::Kind;
 use doyen_runtime::store::Reach;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// The pause between two probes.
-const ASKED_EVERY: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The result of the last probe.
-pub(super) struct Reached(Arc<Mutex<Reach>>);
+pub(super) struct ReachMonitor(Arc<Mutex<Reach>>);
 
-impl Reached {
+impl ReachMonitor {
     /// Probes until the NameNodes are dropped, and logs each change.
     pub(super) fn watch(names: &Arc<NameNodes>) -> Self {
         let place = place(names);
@@ -31,22 +31,22 @@ impl Reached {
 }
 
 async fn watch(names: Weak<NameNodes>, known: Arc<Mutex<Reach>>, place: String) {
-    let mut is_told = false;
+    let mut is_logged = false;
     while let Some(names) = names.upgrade() {
-        let mut asked = names.prepare().await;
+        let mut probe = names.prepare().await;
         let before = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if asked.is_ok() && matches!(before, Reach::NotYet(_)) {
+        if probe.is_ok() && matches!(before, Reach::NotYet(_)) {
             // Other failures, such as a full quota, do not keep a server from running stored binaries.
             let created = names.create_empty_file().await;
-            asked = created.or_else(|trouble| match trouble.kind {
-                Kind::EncryptionZone => Err(trouble),
+            probe = created.or_else(|failure| match failure.kind {
+                Kind::EncryptionZone => Err(failure),
                 _ => Ok(()),
             });
         }
-        let now = match asked {
+        let now = match probe {
             Ok(()) => Reach::Reached,
-            Err(trouble) => {
-                let why = trouble
+            Err(failure) => {
+                let why = failure
                     .at(&names.site.url, &names.temporaries())
                     .to_string();
                 match before {
@@ -58,17 +58,17 @@ async fn watch(names: Weak<NameNodes>, known: Arc<Mutex<Reach>>, place: String) 
         match &now {
             Reach::Reached if before != Reach::Reached => {
                 tracing::info!("connected to the binary store {place}");
-                is_told = false;
+                is_logged = false;
             }
-            Reach::Lost(why) | Reach::NotYet(why) if !is_told => {
+            Reach::Lost(why) | Reach::NotYet(why) if !is_logged => {
                 tracing::warn!("{why}; retrying");
-                is_told = true;
+                is_logged = true;
             }
             _ => {}
         }
         *known.lock().unwrap_or_else(PoisonError::into_inner) = now;
         drop(names);
-        sleep(ASKED_EVERY).await;
+        sleep(PROBE_INTERVAL).await;
     }
 }
 
@@ -85,8 +85,8 @@ pub async fn ask(options: HdfsOptions) -> Result<(), String> {
     let names = NameNodes::new(options).map_err(|error| error.to_string())?;
     let folder = format!("{}/", names.site.folder);
     match names.status(&folder).await {
-        Err(trouble) if trouble.kind != Kind::Missing => {
-            Err(trouble.at(&names.site.url, &folder).to_string())
+        Err(failure) if failure.kind != Kind::Missing => {
+            Err(failure.at(&names.site.url, &folder).to_string())
         }
         Ok(_) | Err(_) => Ok(()),
     }

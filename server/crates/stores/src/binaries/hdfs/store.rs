@@ -1,8 +1,8 @@
 //! The objects, as files of HDFS that become visible atomically.
 
+use super::failure::{Failure, Kind};
 use super::names::NameNodes;
-use super::reach::Reached;
-use super::trouble::{Kind, Trouble};
+use super::reach::ReachMonitor;
 use super::{HdfsConfigError, HdfsOptions, upload};
 use async_trait::async_trait;
 use doyen_core::store::key::{escape, unescape};
@@ -29,7 +29,7 @@ const OVERFLOW_START: &str = "/";
 /// The objects in a folder of HDFS; other processes may share it.
 pub struct HdfsBinaries {
     names: Arc<NameNodes>,
-    reach: Reached,
+    reach: ReachMonitor,
     /// The rest of the listing after the last page, so that the next page need not start from the
     /// beginning.
     listing: Mutex<Option<(String, ListStatusIterator)>>,
@@ -44,7 +44,7 @@ impl HdfsBinaries {
     pub fn open(options: HdfsOptions) -> Result<Self, HdfsConfigError> {
         let names = Arc::new(NameNodes::new(options)?);
         Ok(Self {
-            reach: Reached::watch(&names),
+            reach: ReachMonitor::watch(&names),
             names,
             listing: Mutex::default(),
         })
@@ -82,10 +82,10 @@ impl HdfsBinaries {
     }
 
     /// Moves a file to the first place that has room. Returns the place that was tried last.
-    async fn publish(&self, file: &str, path: &str) -> (String, Result<(), Trouble>) {
+    async fn publish(&self, file: &str, path: &str) -> (String, Result<(), Failure>) {
         let [usual, other] = self.places(path);
         match self.names.rename(file, &usual).await {
-            Err(trouble) if trouble.kind == Kind::FolderFull => {
+            Err(failure) if failure.kind == Kind::FolderFull => {
                 let renamed = self.names.rename(file, &other).await;
                 (other, renamed)
             }
@@ -93,7 +93,7 @@ impl HdfsBinaries {
         }
     }
 
-    async fn find(&self, name: &str, path: &str) -> Result<Option<FileReader>, Trouble> {
+    async fn find(&self, name: &str, path: &str) -> Result<Option<FileReader>, Failure> {
         let places = self.places(path);
         let old = self.of_predecessor(name);
         for path in places.iter().chain(&old) {
@@ -115,7 +115,7 @@ impl HdfsBinaries {
         &self,
         name: &str,
         places: &[String],
-    ) -> Result<Option<FileReader>, Trouble> {
+    ) -> Result<Option<FileReader>, Failure> {
         let taken = self.taken(name).await?;
         // It may have been brought back meanwhile.
         for path in taken.iter().chain(places) {
@@ -127,7 +127,7 @@ impl HdfsBinaries {
     }
 
     /// The copies of an object that sweeps have moved aside.
-    async fn taken(&self, name: &str) -> Result<Vec<String>, Trouble> {
+    async fn taken(&self, name: &str) -> Result<Vec<String>, Failure> {
         let end = format!("{TAKEN}{}", escape(name));
         let paths = self.temporaries().await?.into_iter().map(|file| file.path);
         Ok(paths.filter(|path| path.ends_with(&end)).collect())
@@ -141,7 +141,7 @@ impl HdfsBinaries {
         Ok(())
     }
 
-    async fn temporaries(&self) -> Result<Vec<FileStatus>, Trouble> {
+    async fn temporaries(&self) -> Result<Vec<FileStatus>, Failure> {
         let list = |client| page(client, self.names.temporaries(), String::new(), None);
         Ok(self.names.ask(list).await?.0)
     }
@@ -160,14 +160,14 @@ impl HdfsBinaries {
         }
     }
 
-    fn at(&self, path: &str) -> impl Fn(&Trouble) -> BinaryError + Clone + use<> {
+    fn at(&self, path: &str) -> impl Fn(&Failure) -> BinaryError + Clone + use<> {
         let url = self.names.site.url.clone();
         let path = path.to_owned();
-        move |trouble| trouble.at(&url, &path)
+        move |failure| failure.at(&url, &path)
     }
 
     /// Resets the age of an object and returns its length; `None` if it does not exist.
-    async fn renew(&self, path: &str) -> Result<Option<u64>, Trouble> {
+    async fn renew(&self, path: &str) -> Result<Option<u64>, Failure> {
         if there(self.names.renew(path).await)?.is_none() {
             return Ok(None);
         }
@@ -175,7 +175,7 @@ impl HdfsBinaries {
         Ok(there(self.names.status(path).await)?.map(|file| length(&file)))
     }
 
-    async fn page_behind(&self, after: Option<&str>) -> Result<ObjectPage, Trouble> {
+    async fn page_behind(&self, after: Option<&str>) -> Result<ObjectPage, Failure> {
         let behind = after.unwrap_or_default();
         let is_overflow = behind.starts_with(OVERFLOW_START);
         let folder = if is_overflow {
@@ -183,12 +183,12 @@ impl HdfsBinaries {
         } else {
             self.folder()
         };
-        let listed = self.names.ask(|client| {
+        let listing = self.names.ask(|client| {
             let mut kept = self.listing.lock().unwrap_or_else(PoisonError::into_inner);
             let kept = kept.take().filter(|(next, _)| next == behind);
             page(client, folder.clone(), behind.to_owned(), kept)
         });
-        let (files, more) = listed.await?;
+        let (files, more) = listing.await?;
         let mut found = ObjectPage::default();
         for file in &files {
             // Files that we did not write are skipped.
@@ -208,7 +208,7 @@ impl HdfsBinaries {
     }
 
     /// Removes what crashed writers left behind.
-    async fn sweep(&self) -> Result<(), Trouble> {
+    async fn sweep(&self) -> Result<(), Failure> {
         for file in self.temporaries().await? {
             if let Some((_, name)) = last_part(&file).split_once(TAKEN) {
                 self.bring_back(&file.path, name).await?;
@@ -220,14 +220,14 @@ impl HdfsBinaries {
     }
 
     /// A missing object counts as young.
-    async fn is_young(&self, path: &str, than: Duration) -> Result<bool, Trouble> {
+    async fn is_young(&self, path: &str, than: Duration) -> Result<bool, Failure> {
         match there(self.names.status(path).await)? {
             Some(file) => Ok(self.names.age(&file).await? < than),
             None => Ok(true),
         }
     }
 
-    async fn delete_if_older(&self, path: &str, than: Duration) -> Result<bool, Trouble> {
+    async fn delete_if_older(&self, path: &str, than: Duration) -> Result<bool, Failure> {
         if self.is_young(path, than).await? {
             return Ok(false);
         }
@@ -249,10 +249,10 @@ impl HdfsBinaries {
     }
 
     /// Moves an object back, unless it was stored again meanwhile.
-    async fn bring_back(&self, taken: &str, name: &str) -> Result<(), Trouble> {
+    async fn bring_back(&self, taken: &str, name: &str) -> Result<(), Failure> {
         let path = format!("{}/{name}", self.folder());
         match there(self.publish(taken, &path).await.1) {
-            Err(trouble) if trouble.kind == Kind::Taken => self.names.delete(taken).await,
+            Err(failure) if failure.kind == Kind::Taken => self.names.delete(taken).await,
             brought_back => brought_back.map(|_| ()),
         }
     }
@@ -273,19 +273,19 @@ impl BinaryDao for HdfsBinaries {
         match published {
             Ok(()) => written.file.is_published = true,
             // Another put of this name was quicker: its object stays. It may be deleted by now.
-            Err(trouble) if trouble.kind == Kind::Taken => {
+            Err(failure) if failure.kind == Kind::Taken => {
                 let found = there(self.names.status(&path).await).map_err(|e| at(&e))?;
                 return Ok(found.map_or(written.length, |file| length(&file)));
             }
-            Err(trouble) => return Err(at(&trouble)),
+            Err(failure) => return Err(at(&failure)),
         }
         if let Some(replicas) = written.replication {
             let path = path.as_str();
             let set = self
                 .names
                 .ask(|client| async move { client.set_replication(path, replicas).await });
-            if let Err(trouble) = set.await {
-                tracing::warn!("{}: it has too few replicas", at(&trouble));
+            if let Err(failure) = set.await {
+                tracing::warn!("{}: it has too few replicas", at(&failure));
             }
         }
         Ok(written.length)
@@ -379,7 +379,7 @@ async fn page(
 pub(super) fn stream_of(
     reader: &FileReader,
     limit: Duration,
-    at: impl Fn(&Trouble) -> BinaryError + Clone + Send + 'static,
+    at: impl Fn(&Failure) -> BinaryError + Clone + Send + 'static,
 ) -> Content {
     let pieces = reader.read_range_stream(0, reader.file_length()).boxed();
     let bounded = stream::unfold(Some(pieces), move |pieces| {
@@ -389,8 +389,8 @@ pub(super) fn stream_of(
             match timeout(limit, pieces.next()).await {
                 Ok(None) => None,
                 Ok(Some(Ok(piece))) => Some((Ok(piece), Some(pieces))),
-                Ok(Some(Err(error))) => Some((Err(at(&Trouble::of_data(error))), None)),
-                Err(_) => Some((Err(at(&Trouble::stalled(limit))), None)),
+                Ok(Some(Err(error))) => Some((Err(at(&Failure::of_data(error))), None)),
+                Err(_) => Some((Err(at(&Failure::stalled(limit))), None)),
             }
         }
     });
@@ -398,11 +398,11 @@ pub(super) fn stream_of(
 }
 
 /// `None` when nothing has this name.
-pub(super) fn there<T>(found: Result<T, Trouble>) -> Result<Option<T>, Trouble> {
+pub(super) fn there<T>(found: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match found {
         Ok(found) => Ok(Some(found)),
-        Err(trouble) if trouble.kind == Kind::Missing => Ok(None),
-        Err(trouble) => Err(trouble),
+        Err(failure) if failure.kind == Kind::Missing => Ok(None),
+        Err(failure) => Err(failure),
     }
 }
 

@@ -3,8 +3,8 @@
 //! A separate task writes, so that it can clean up after the caller has gone: a dropped writer of
 //! the crate keeps its DataNodes busy forever.
 
+use super::failure::{Failure, Kind};
 use super::names::NameNodes;
-use super::trouble::{Kind, Trouble};
 use bytes::Bytes;
 use doyen_runtime::store::{BinaryError, Content};
 use doyen_support::retry::RetryPolicy;
@@ -27,10 +27,10 @@ const ONE_BLOCK_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 /// An abandoned writer ends by itself after the crate's minute without an acknowledgement.
 const ABANDONED: Duration = Duration::from_secs(150);
 /// How often it is checked whether a file is closed, or complete.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A closed file of the right length; deleted when dropped before it was published.
-pub(super) struct Written {
+pub(super) struct ClosedFile {
     pub(super) file: Temporary,
     pub(super) length: u64,
     /// The replicas that it should have and has not.
@@ -62,8 +62,8 @@ impl Drop for Temporary {
 pub(super) async fn write(
     names: &Arc<NameNodes>,
     mut content: Content,
-    place: impl Fn(&Trouble) -> BinaryError,
-) -> Result<Written, BinaryError> {
+    place: impl Fn(&Failure) -> BinaryError,
+) -> Result<ClosedFile, BinaryError> {
     let (sender, pieces) = mpsc::channel(1);
     let mut writing = tokio::spawn(carry(Arc::clone(names), pieces));
     let limit = names.data_step();
@@ -74,21 +74,21 @@ pub(super) async fn write(
         match timeout(limit, sender.send(piece)).await {
             Ok(Ok(())) if !is_last => {}
             Ok(Ok(()) | Err(_)) => break,
-            Err(_) => return Err(place(&Trouble::stalled(limit))),
+            Err(_) => return Err(place(&Failure::stalled(limit))),
         }
     }
     match timeout(limit, &mut writing).await {
-        Ok(Ok(written)) => written.map_err(|trouble| place(&trouble)),
-        Ok(Err(panicked)) => Err(place(&Trouble::new(Kind::Other, panicked.to_string()))),
-        Err(_) => Err(place(&Trouble::stalled(limit))),
+        Ok(Ok(written)) => written.map_err(|failure| place(&failure)),
+        Ok(Err(panicked)) => Err(place(&Failure::new(Kind::Other, panicked.to_string()))),
+        Err(_) => Err(place(&Failure::stalled(limit))),
     }
 }
 
 async fn carry(
     names: Arc<NameNodes>,
     mut pieces: mpsc::Receiver<Option<Bytes>>,
-) -> Result<Written, Trouble> {
-    let given_up = || Trouble::new(Kind::Other, "the upload was cancelled");
+) -> Result<ClosedFile, Failure> {
+    let given_up = || Failure::new(Kind::Other, "the upload was cancelled");
     let first = pieces.recv().await.ok_or_else(given_up)?;
     let mut next = match first {
         Some(_) => pieces.recv().await.ok_or_else(given_up)?,
@@ -104,15 +104,15 @@ async fn carry(
                 }
                 None => Some(given_up()),
             },
-            Err(error) => Some(Trouble::of_data(error)),
+            Err(error) => Some(Failure::of_data(error)),
         };
-        if let Some(trouble) = failed {
+        if let Some(failure) = failed {
             file.abandon();
-            return Err(trouble);
+            return Err(failure);
         }
     }
     let (temporary, length) = file.close(&names).await?;
-    Ok(Written {
+    Ok(ClosedFile {
         file: temporary,
         length,
         replication,
@@ -127,7 +127,7 @@ async fn begin(
     names: &Arc<NameNodes>,
     first: Bytes,
     is_whole: bool,
-) -> Result<(Open, Option<u32>), Trouble> {
+) -> Result<(Open, Option<u32>), Failure> {
     let begun = Instant::now();
     let normal = names.site.block_bytes;
     let mut replicas = None;
@@ -139,13 +139,13 @@ async fn begin(
         let written = match file.write(first.clone()).await {
             Ok(()) if is_whole => file.end(names.call()).await,
             Ok(()) => file.sync(names.call()).await,
-            Err(error) => Err(Trouble::of_data(error)),
+            Err(error) => Err(Failure::of_data(error)),
         };
-        let Err(trouble) = written else {
+        let Err(failure) = written else {
             return Ok((file, replicas.and(wanted)));
         };
         tracing::debug!(
-            ?trouble,
+            ?failure,
             ?replicas,
             "retrying an HDFS write with a new file"
         );
@@ -153,27 +153,27 @@ async fn begin(
             let status = names.status(&file.temporary.path).await;
             match status {
                 Ok(status) => wanted = status.replication,
-                Err(trouble) => {
+                Err(failure) => {
                     file.abandon();
-                    return Err(trouble);
+                    return Err(failure);
                 }
             }
         }
         file.abandon();
-        let no_room = matches!(trouble.kind, Kind::Full | Kind::Quota);
-        let is_node = matches!(trouble.kind, Kind::DataNode) || trouble.may_pass();
+        let no_room = matches!(failure.kind, Kind::Full | Kind::Quota);
+        let is_node = matches!(failure.kind, Kind::DataNode) || failure.may_pass();
         if begun.elapsed() > names.data_step() || !(is_node || no_room && block != normal) {
-            return Err(trouble);
+            return Err(failure);
         }
         block = if no_room { normal } else { ONE_BLOCK_BYTES };
-        let most = if number < TRIES_WITH_TWO && tried.elapsed() < SLOW {
+        let replicas_max = if number < TRIES_WITH_TWO && tried.elapsed() < SLOW {
             2
         } else {
             1
         };
-        replicas = Some(wanted.unwrap_or(1).min(most));
+        replicas = Some(wanted.unwrap_or(1).min(replicas_max));
     }
-    Err(Trouble::new(Kind::DataNode, "no DataNode accepts a block"))
+    Err(Failure::new(Kind::DataNode, "no DataNode accepts a block"))
 }
 
 /// A file that is being written.
@@ -189,7 +189,7 @@ impl Open {
         names: &Arc<NameNodes>,
         replication: Option<u32>,
         block: u64,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, Failure> {
         let created = names.ask(|client| {
             // Each attempt has a new name: one whose response was lost holds its name and lease.
             let path = names.temporary();
@@ -219,31 +219,31 @@ impl Open {
     }
 
     /// Checks that all DataNodes of the block accept it, since any may be dead.
-    async fn sync(&mut self, limit: Duration) -> Result<(), Trouble> {
+    async fn sync(&mut self, limit: Duration) -> Result<(), Failure> {
         let writer = Arc::clone(&self.writer);
         // Never dropped in the middle: the writer would forget its DataNodes, and keep them busy.
         let syncing = tokio::spawn(async move { writer.lock().await.hsync().await });
         match timeout(limit, syncing).await {
             // Of an erasure-coded folder, which has no such call.
             Ok(Ok(Ok(()) | Err(HdfsError::OperationFailed(_)))) => Ok(()),
-            Ok(Ok(Err(error))) => Err(Trouble::of_data(error)),
-            Ok(Err(panicked)) => Err(Trouble::new(Kind::Other, panicked.to_string())),
-            Err(_) => Err(Trouble::stalled(limit)),
+            Ok(Ok(Err(error))) => Err(Failure::of_data(error)),
+            Ok(Err(panicked)) => Err(Failure::new(Kind::Other, panicked.to_string())),
+            Err(_) => Err(Failure::stalled(limit)),
         }
     }
 
     /// Ends the last block, which its DataNodes sync, and closes the file.
-    async fn end(&mut self, limit: Duration) -> Result<(), Trouble> {
+    async fn end(&mut self, limit: Duration) -> Result<(), Failure> {
         let ended = timeout(limit, async { self.writer.lock().await.close().await }).await;
         ended
-            .map_err(|_| Trouble::stalled(limit))?
-            .map_err(Trouble::of_data)?;
+            .map_err(|_| Failure::stalled(limit))?
+            .map_err(Failure::of_data)?;
         self.is_closed = true;
         Ok(())
     }
 
     /// Closes the file, and checks that it is complete.
-    async fn close(mut self, names: &NameNodes) -> Result<(Temporary, u64), Trouble> {
+    async fn close(mut self, names: &NameNodes) -> Result<(Temporary, u64), Failure> {
         let path = &self.temporary.path.clone();
         if !self.is_closed && self.end(names.data_step()).await.is_err() {
             // The answer may be lost and the file closed; else the NameNode closes it now.
@@ -254,7 +254,7 @@ impl Open {
         let found = names.status(path).await?.length;
         if u64::try_from(found) != Ok(self.length) {
             let said = format!("{found} of {} bytes arrived", self.length);
-            return Err(Trouble::new(Kind::DataNode, said));
+            return Err(Failure::new(Kind::DataNode, said));
         }
         // A NameNode may close a file before a DataNode has reported its last block
         // (`dfs.namenode.file.close.num-committed-allowed`): until then readers get it without that
@@ -279,11 +279,13 @@ impl Open {
 async fn until<F: Future<Output = hdfs_native::Result<bool>>>(
     names: &NameNodes,
     question: impl Fn(Client) -> F,
-) -> Result<(), Trouble> {
-    let mut retry = RetryPolicy::every(LOOK_AGAIN).within(names.call()).start();
+) -> Result<(), Failure> {
+    let mut retry = RetryPolicy::every(POLL_INTERVAL)
+        .within(names.call())
+        .start();
     while !names.ask(&question).await? {
         if !retry.wait().await {
-            return Err(Trouble::stalled(names.call()));
+            return Err(Failure::stalled(names.call()));
         }
     }
     Ok(())

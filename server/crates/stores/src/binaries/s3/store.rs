@@ -229,16 +229,16 @@ impl BinaryDao for S3Binaries {
             max_keys: Some(OBJECTS_PAGE_MAX),
             ..PaginatedListOptions::default()
         };
-        let listed = self.bucket.client.list_paginated(Some(&prefix), options);
-        let listed = listed.await.map_err(|error| self.bucket.failure(&error))?;
+        let listing = self.bucket.client.list_paginated(Some(&prefix), options);
+        let listing = listing.await.map_err(|error| self.bucket.failure(&error))?;
         let renewals = self.renewals().await?;
         let entry = |object: &ObjectMeta| {
             let renewed = renewals.get(file_name(object)).copied();
             let age = age(object).min(renewed.unwrap_or(Duration::MAX));
             Some((unescape(file_name(object))?, age))
         };
-        let objects = &listed.result.objects;
-        let last = objects.last().filter(|_| listed.page_token.is_some());
+        let objects = &listing.result.objects;
+        let last = objects.last().filter(|_| listing.page_token.is_some());
         Ok(ObjectPage {
             objects: objects.iter().filter_map(entry).collect(),
             next: last.map(|object| object.location.to_string()),

@@ -172,18 +172,18 @@ async fn client_and_query_limits() {
         client.read(Query::keys([Key::new("a")]))
     );
     let ReadOutcome::Failed { reason } = large else {
-        panic!("a query over the bound was answered");
+        panic!("a query over the limit was answered");
     };
     assert!(reason.contains("limit"), "{reason}");
     assert!(matches!(small, ReadOutcome::Snapshot(_)), "{small:?}");
     let socket = data.file("socket");
     // Each is a file of this process, too.
     let files = rustix::process::getrlimit(Resource::Nofile);
-    let most = Rlimit {
+    let max = Rlimit {
         current: files.maximum,
         ..files
     };
-    rustix::process::setrlimit(Resource::Nofile, most).unwrap();
+    rustix::process::setrlimit(Resource::Nofile, max).unwrap();
     let others: Vec<_> = (0..1_199)
         .map(|_| std::os::unix::net::UnixStream::connect(&socket).unwrap())
         .collect();

@@ -17,7 +17,7 @@ pub(super) enum Kind {
     /// Something has this name.
     Taken,
     /// A server is unavailable, or no NameNode is active.
-    Away,
+    Unavailable,
     /// A server closed the connection. It may be no NameNode, or require Kerberos although Hadoop's
     /// files do not say so.
     HungUp,
@@ -51,12 +51,12 @@ pub(super) enum Kind {
 
 /// An error's kind, and HDFS's message in one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct Failure {
     pub(super) kind: Kind,
     said: String,
 }
 
-impl Trouble {
+impl Failure {
     pub(super) fn new(kind: Kind, said: impl Into<String>) -> Self {
         let said = said.into();
         Self { kind, said }
@@ -76,18 +76,18 @@ impl Trouble {
 
     /// The error of a transfer, where a failed connection is usually one to a DataNode.
     pub(super) fn of_data(error: HdfsError) -> Self {
-        let mut trouble = Self::from(error);
-        if matches!(trouble.kind, Kind::Away | Kind::Other) {
-            trouble.kind = Kind::DataNode;
+        let mut failure = Self::from(error);
+        if matches!(failure.kind, Kind::Unavailable | Kind::Other) {
+            failure.kind = Kind::DataNode;
         }
-        trouble
+        failure
     }
 
     /// Whether a retry may succeed soon.
     pub(super) const fn may_pass(&self) -> bool {
         matches!(
             self.kind,
-            Kind::Away
+            Kind::Unavailable
                 | Kind::HungUp
                 | Kind::Standby
                 | Kind::Silent
@@ -99,7 +99,7 @@ impl Trouble {
     /// With the place and the remedy.
     pub(super) fn at(&self, server: &str, path: &str) -> BinaryError {
         let remedy = match self.kind {
-            Kind::Away | Kind::Silent => {
+            Kind::Unavailable | Kind::Silent => {
                 "check that its NameNode runs and that address and port are those of its RPC \
                  (`fs.defaultFS`, often 8020 or 9000; not the port of its web page)"
             }
@@ -147,7 +147,7 @@ impl Trouble {
     /// Callers retry the kinds that mean a failed connection.
     const fn error_kind(&self) -> ErrorKind {
         match self.kind {
-            Kind::Away | Kind::HungUp | Kind::Standby | Kind::NoTickets => {
+            Kind::Unavailable | Kind::HungUp | Kind::Standby | Kind::NoTickets => {
                 ErrorKind::ConnectionRefused
             }
             Kind::Silent | Kind::SafeMode => ErrorKind::TimedOut,
@@ -163,7 +163,7 @@ impl Trouble {
     }
 }
 
-impl From<HdfsError> for Trouble {
+impl From<HdfsError> for Failure {
     fn from(error: HdfsError) -> Self {
         let kind = match &error {
             HdfsError::UnsupportedFeature(text) if text.contains("encryption zone") => {
@@ -175,7 +175,7 @@ impl From<HdfsError> for Trouble {
             HdfsError::IOError(error) if error.kind() == ErrorKind::ConnectionAborted => {
                 Kind::HungUp
             }
-            HdfsError::IOError(_) => Kind::Away,
+            HdfsError::IOError(_) => Kind::Unavailable,
             HdfsError::DataTransferError(_) | HdfsError::ChecksumError => Kind::DataNode,
             HdfsError::GSSAPIError(_, KDC_UNREACHABLE, _) => Kind::NoTickets,
             HdfsError::OperationFailed(text) if text.contains("libgssapi") => Kind::NoLibrary,
@@ -207,7 +207,7 @@ fn of_exception(class: &str, text: &str) -> Kind {
         "SaslException" => Kind::Unknown,
         "SafeModeException" => Kind::SafeMode,
         "StandbyException" => Kind::Standby,
-        "RetriableException" | "ServerNotRunningYetException" => Kind::Away,
+        "RetriableException" | "ServerNotRunningYetException" => Kind::Unavailable,
         class if class.ends_with("MaxDirectoryItemsExceededException") => Kind::FolderFull,
         class if class.ends_with("QuotaExceededException") => Kind::Quota,
         _ if text.contains("There are 0 datanode(s) running") => Kind::DataNode,
@@ -231,9 +231,9 @@ mod tests {
     fn exception_becomes_one_line() {
         let stack = "Permission denied: user=eve, access=WRITE\n\tat org.apache.hadoop.X(X.java:1)";
         let class = "org.apache.hadoop.security.AccessControlException";
-        let trouble = Trouble::from(HdfsError::RPCError(class.into(), stack.into()));
-        assert_eq!(trouble.kind, Kind::Denied);
-        let text = trouble.at("hdfs://nn:9000", "/jobs/a").to_string();
+        let failure = Failure::from(HdfsError::RPCError(class.into(), stack.into()));
+        assert_eq!(failure.kind, Kind::Denied);
+        let text = failure.at("hdfs://nn:9000", "/jobs/a").to_string();
         for part in ["/jobs/a", "hdfs://nn:9000", "user=eve", "HADOOP_USER_NAME"] {
             assert!(text.contains(part), "{text}");
         }
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn stalled_transfer_points_to_data_nodes() {
-        let text = Trouble::stalled(Duration::from_secs(30)).at("hdfs://nn:9000", "/jobs/a");
+        let text = Failure::stalled(Duration::from_secs(30)).at("hdfs://nn:9000", "/jobs/a");
         let text = text.to_string();
         assert!(text.contains("within 30s") && text.contains("DataNodes"));
         assert!(!text.contains("fs.defaultFS"), "{text}");
@@ -251,11 +251,11 @@ mod tests {
     #[test]
     fn data_node_details_are_dropped() {
         let text = "All DataNodes failed: [DatanodeInfoProto { id: 1 }]";
-        let trouble = Trouble::from(HdfsError::DataTransferError(text.into()));
+        let failure = Failure::from(HdfsError::DataTransferError(text.into()));
         assert!(
-            trouble.said.ends_with("All DataNodes failed"),
+            failure.said.ends_with("All DataNodes failed"),
             "{}",
-            trouble.said
+            failure.said
         );
     }
 
@@ -275,8 +275,8 @@ mod tests {
             ("java.io.IOException", "no", Kind::Other),
         ];
         for (class, text, kind) in cases {
-            let trouble = Trouble::from(HdfsError::RPCError(class.into(), text.into()));
-            assert_eq!(trouble.kind, kind, "{class} {text}");
+            let failure = Failure::from(HdfsError::RPCError(class.into(), text.into()));
+            assert_eq!(failure.kind, kind, "{class} {text}");
         }
     }
 }

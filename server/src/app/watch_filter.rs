@@ -7,14 +7,14 @@ use doyen_runtime::store::{Changes, MetaDataDao};
 use futures_util::StreamExt;
 use std::sync::Arc;
 
-pub(super) struct HeededStore {
+pub(super) struct FilteredStore {
     pub(super) store: Arc<dyn MetaDataDao>,
-    pub(super) heeded: Heeded,
+    pub(super) filter: Heeded,
 }
 
 #[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
 #[async_trait]
-impl MetaDataDao for HeededStore {
+impl MetaDataDao for FilteredStore {
     async fn commit(&self, transaction: Transaction) -> CommitOutcome {
         self.store.commit(transaction).await
     }
@@ -24,9 +24,9 @@ impl MetaDataDao for HeededStore {
     }
 
     async fn watch(&self) -> Changes {
-        let heeded = self.heeded.clone();
+        let filter = self.filter.clone();
         let changes = self.store.watch().await;
-        let own = changes.filter(move |change| std::future::ready(heeded.has(change)));
+        let own = changes.filter(move |change| std::future::ready(filter.has(change)));
         own.boxed()
     }
 

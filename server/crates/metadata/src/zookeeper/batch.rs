@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 const UNDER_WAY: usize = 2;
 
 /// The transactions that wait on one connection.
-pub(super) struct Together {
+pub(super) struct Batcher {
     /// Limited by the permits that they hold.
     waiting: Mutex<VecDeque<Waiting>>,
     turns: Semaphore,
@@ -34,7 +34,7 @@ pub(super) struct Waiting {
     pub(super) _permit: OwnedSemaphorePermit,
 }
 
-impl Default for Together {
+impl Default for Batcher {
     fn default() -> Self {
         Self {
             waiting: Mutex::default(),
@@ -43,17 +43,17 @@ impl Default for Together {
     }
 }
 
-impl Together {
+impl Batcher {
     /// Queues a transaction, to be sent with the others that are waiting at its turn.
-    pub(super) fn send(runtime: &tokio::runtime::Handle, link: Arc<Link>, one: Waiting) {
-        match is_urgent_commit(&one.transaction) {
-            true => link.together.waiting().push_front(one),
-            false => link.together.waiting().push_back(one),
+    pub(super) fn send(runtime: &tokio::runtime::Handle, link: Arc<Link>, commit: Waiting) {
+        match is_urgent_commit(&commit.transaction) {
+            true => link.batcher.waiting().push_front(commit),
+            false => link.batcher.waiting().push_back(commit),
         }
         runtime.spawn(async move {
             // It is never closed.
-            let _turn = link.together.turns.acquire().await;
-            let group = next_group(&mut link.together.waiting());
+            let _turn = link.batcher.turns.acquire().await;
+            let group = next_group(&mut link.batcher.waiting());
             carry_out(&link, group).await;
         });
     }
@@ -65,12 +65,12 @@ impl Together {
 
 /// Takes the next transactions that may share a batch. Empty if an earlier turn took them.
 fn next_group(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
-    let mut touched = Touched::default();
+    let mut footprint = Footprint::default();
     let mut group = Vec::new();
     while let Some(next) = waiting.front() {
         // It was not applied, but its caller has already reported it as unknown.
         let is_wanted = !next.answer.is_closed();
-        if is_wanted && !touched.admits(&next.transaction) {
+        if is_wanted && !footprint.admits(&next.transaction) {
             break;
         }
         group.extend(waiting.pop_front().filter(|_| is_wanted));
@@ -84,29 +84,29 @@ async fn carry_out(link: &Link, mut group: Vec<Waiting>) {
     }
     match multi::commit(link, &transactions(&group)).await {
         Sent::All(outcome) => {
-            for one in group {
-                one.tell(outcome.clone());
+            for commit in group {
+                commit.respond(outcome.clone());
             }
         }
         Sent::Without { index, outcome } => {
-            group.remove(index).tell(outcome);
-            join_all(group.into_iter().map(|one| alone(link, one))).await;
+            group.remove(index).respond(outcome);
+            join_all(group.into_iter().map(|commit| alone(link, commit))).await;
         }
     }
 }
 
-async fn alone(link: &Link, one: Waiting) {
+async fn alone(link: &Link, commit: Waiting) {
     let (Sent::All(outcome) | Sent::Without { outcome, .. }) =
-        multi::commit(link, &[&one.transaction]).await;
-    one.tell(outcome);
+        multi::commit(link, &[&commit.transaction]).await;
+    commit.respond(outcome);
 }
 
 fn transactions(group: &[Waiting]) -> Vec<&Transaction> {
-    group.iter().map(|one| &one.transaction).collect()
+    group.iter().map(|commit| &commit.transaction).collect()
 }
 
 impl Waiting {
-    fn tell(self, outcome: CommitOutcome) {
+    fn respond(self, outcome: CommitOutcome) {
         // The caller may have timed out.
         let _ = self.answer.send(outcome);
     }
@@ -114,14 +114,14 @@ impl Waiting {
 
 /// The records that the transactions of a batch guard or change.
 #[derive(Default)]
-struct Touched {
+struct Footprint {
     operations: usize,
     bytes: usize,
     written: BTreeSet<Key>,
     guarded: BTreeSet<Key>,
 }
 
-impl Touched {
+impl Footprint {
     /// Adds a transaction if it may join the batch, and returns whether it did. The first always
     /// may.
     fn admits(&mut self, transaction: &Transaction) -> bool {
@@ -165,12 +165,12 @@ mod tests {
     }
 
     /// How many of these are sent in the first batch.
-    fn together(all: Vec<Transaction>) -> usize {
+    fn batch_size(all: Vec<Transaction>) -> usize {
         let permits = Arc::new(Semaphore::new(all.len()));
         let mut kept = Vec::new();
         let waiting = all.into_iter().map(|transaction| {
-            let (answer, told) = oneshot::channel();
-            kept.push(told);
+            let (answer, outcome) = oneshot::channel();
+            kept.push(outcome);
             let permit = Arc::clone(&permits).try_acquire_owned().unwrap();
             Waiting {
                 transaction,
@@ -186,14 +186,14 @@ mod tests {
         let [a, b, c] = ["a", "b", "c"].map(Key::new);
         let check = || transaction().check(a.clone(), Version(1));
         let job = |key: &Key| check().create(key.clone(), "1".into());
-        assert_eq!(together(vec![job(&b), job(&c)]), 2);
-        assert_eq!(together(vec![job(&b), job(&b)]), 1);
+        assert_eq!(batch_size(vec![job(&b), job(&c)]), 2);
+        assert_eq!(batch_size(vec![job(&b), job(&b)]), 1);
         let writes_a = transaction().put_any(a.clone(), "2".into());
-        assert_eq!(together(vec![job(&b), writes_a.clone(), job(&c)]), 1);
-        assert_eq!(together(vec![writes_a, job(&c)]), 1);
+        assert_eq!(batch_size(vec![job(&b), writes_a.clone(), job(&c)]), 1);
+        assert_eq!(batch_size(vec![writes_a, job(&c)]), 1);
         let absent = || transaction().check_absent(b.clone());
-        assert_eq!(together(vec![absent(), absent(), job(&b)]), 2);
-        assert_eq!(together(vec![job(&b), absent()]), 1);
+        assert_eq!(batch_size(vec![absent(), absent(), job(&b)]), 2);
+        assert_eq!(batch_size(vec![job(&b), absent()]), 1);
     }
 
     /// The first transaction is always admitted.
@@ -203,20 +203,20 @@ mod tests {
             let value = "x".repeat(TRANSACTION_BYTES_MAX - 100);
             transaction().create(Key::new(name), value.into())
         };
-        assert_eq!(together(vec![large("a"), large("b")]), 1);
+        assert_eq!(batch_size(vec![large("a"), large("b")]), 1);
         let many = |name: &str| {
             (0..TRANSACTION_OPERATIONS_MAX).fold(transaction(), |all, number| {
                 all.check_absent(Key::new(format!("{name}{number}")))
             })
         };
-        assert_eq!(together(vec![many("a"), many("b")]), 1);
+        assert_eq!(batch_size(vec![many("a"), many("b")]), 1);
     }
 
     #[test]
     fn abandoned_transaction_is_dropped() {
         let permits = Arc::new(Semaphore::new(1));
-        let (answer, told) = oneshot::channel();
-        drop(told);
+        let (answer, outcome) = oneshot::channel();
+        drop(outcome);
         let permit = permits.try_acquire_owned().unwrap();
         let mut waiting = VecDeque::from([Waiting {
             transaction: transaction(),

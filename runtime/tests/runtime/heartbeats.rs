@@ -20,31 +20,31 @@ fn plan(from: &Identity, targets: &[(&Identity, u64)]) -> BeatPlan {
 
 #[tokio::test]
 async fn sent_only_while_renewed() {
-    let one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    let thread = BeatThread::start(&one.transport).unwrap();
-    thread.plan(plan(&one.me, &[(&two.me, 10)]));
+    let first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    let thread = BeatThread::start(&first.transport).unwrap();
+    thread.plan(plan(&first.me, &[(&second.me, 10)]));
     let renewed = Instant::now();
-    let first = two.beat().await;
-    assert_eq!(first.from, one.me);
-    let mut last = first.sequence;
+    let heartbeat = second.beat().await;
+    assert_eq!(heartbeat.from, first.me);
+    let mut last = heartbeat.sequence;
     // The plan is not renewed again, so a silence of many intervals means that heartbeats have
     // stopped.
     let pause = Duration::from_millis(300);
-    while let Ok(beat) = tokio::time::timeout(pause, two.beat()).await {
+    while let Ok(beat) = tokio::time::timeout(pause, second.beat()).await {
         assert!(beat.sequence > last);
         last = beat.sequence;
     }
     let stopped = renewed.elapsed();
     assert!(stopped >= STALE_AFTER, "stopped after {stopped:?}");
-    assert!(last > 20, "{last} beats");
-    thread.plan(plan(&one.me, &[(&two.me, 10)]));
-    assert!(two.beat().await.sequence > last);
+    assert!(last > 20, "{last} heartbeats");
+    thread.plan(plan(&first.me, &[(&second.me, 10)]));
+    assert!(second.beat().await.sequence > last);
 }
 
 #[tokio::test]
 async fn a_new_interval_keeps_the_connection() {
-    let one = Peer::member(identity(1)).await;
+    let first = Peer::member(identity(1)).await;
     let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = proxy.local_addr().unwrap().port();
     let target = Identity::new(
@@ -54,25 +54,25 @@ async fn a_new_interval_keeps_the_connection() {
     let address = free_address();
     let mut config = crate::peer::config(target.clone());
     config.listen = Some(address.clone());
-    let mut two = Peer::with(config).await;
-    two.transport.credentials(crate::peer::credentials());
+    let mut second = Peer::with(config).await;
+    second.transport.credentials(crate::peer::credentials());
     // It passes on only one connection.
     tokio::spawn(async move {
         let mut near = proxy.accept().await?.0;
         let mut far = tokio::net::TcpStream::connect(address.to_string()).await?;
         tokio::io::copy_bidirectional(&mut near, &mut far).await
     });
-    let thread = BeatThread::start(&one.transport).unwrap();
+    let thread = BeatThread::start(&first.transport).unwrap();
     for interval_ms in [3_600_000, 10, 10, 10] {
-        thread.plan(plan(&one.me, &[(&target, interval_ms)]));
-        two.beat().await;
+        thread.plan(plan(&first.me, &[(&target, interval_ms)]));
+        second.beat().await;
     }
 }
 
 #[tokio::test]
 async fn dead_target_delays_no_other() {
-    let one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
+    let first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
     let nobody = Identity::new(free_address(), Incarnation(3));
     // It accepts connections, and never sends anything.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -81,34 +81,34 @@ async fn dead_target_delays_no_other() {
         doyen_core::identity::Address::new("127.0.0.1", port),
         Incarnation(4),
     );
-    let thread = BeatThread::start(&one.transport).unwrap();
-    let targets = [(&nobody, 10), (&mute_id, 10), (&two.me.clone(), 10)];
+    let thread = BeatThread::start(&first.transport).unwrap();
+    let targets = [(&nobody, 10), (&mute_id, 10), (&second.me.clone(), 10)];
     for _ in 0..20 {
-        thread.plan(plan(&one.me, &targets));
-        two.beat().await;
+        thread.plan(plan(&first.me, &targets));
+        second.beat().await;
     }
 }
 
 /// Nor do they wait for a full host.
 #[tokio::test]
 async fn pass_a_full_main_lane() {
-    let mut one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    one.dial(&[&two.me]);
-    one.until_link(up(&two.me)).await;
-    let thread = BeatThread::start(&one.transport).unwrap();
-    thread.plan(plan(&one.me, &[(&two.me, 10)]));
-    two.beat().await;
+    let mut first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    first.dial(&[&second.me]);
+    first.until_link(up(&second.me)).await;
+    let thread = BeatThread::start(&first.transport).unwrap();
+    thread.plan(plan(&first.me, &[(&second.me, 10)]));
+    second.beat().await;
     // Bulk for the main lane: far more than can be sent between two heartbeats.
     let long = hint(&"x".repeat(500_000));
     let mut gaps = Vec::new();
     for _ in 0..20 {
-        thread.plan(plan(&one.me, &[(&two.me, 10)]));
+        thread.plan(plan(&first.me, &[(&second.me, 10)]));
         for _ in 0..4 {
-            one.transport.send(&two.me, &long);
+            first.transport.send(&second.me, &long);
         }
         let since = Instant::now();
-        two.beat().await;
+        second.beat().await;
         gaps.push(since.elapsed());
     }
     gaps.sort();
@@ -117,54 +117,54 @@ async fn pass_a_full_main_lane() {
 
 #[tokio::test]
 async fn wrong_sender_is_dropped() {
-    let one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    let thread = BeatThread::start(&one.transport).unwrap();
-    let mut forged = plan(&one.me, &[(&two.me, 10)]);
+    let first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    let thread = BeatThread::start(&first.transport).unwrap();
+    let mut forged = plan(&first.me, &[(&second.me, 10)]);
     forged.beat = Some(beat(&identity(8)));
     thread.plan(forged);
-    let none = tokio::time::timeout(Duration::from_millis(300), two.beat()).await;
+    let none = tokio::time::timeout(Duration::from_millis(300), second.beat()).await;
     assert!(none.is_err(), "{none:?}");
-    thread.plan(plan(&one.me, &[(&two.me, 10)]));
-    assert_eq!(two.beat().await.from, one.me);
+    thread.plan(plan(&first.me, &[(&second.me, 10)]));
+    assert_eq!(second.beat().await.from, first.me);
 }
 
 #[tokio::test]
 async fn follow_a_new_incarnation() {
-    let one = Peer::member(identity(1)).await;
-    let mut two = Peer::member(identity(2)).await;
-    let thread = BeatThread::start(&one.transport).unwrap();
-    thread.plan(plan(&one.me, &[(&two.me, 10)]));
-    two.beat().await;
-    let new = Identity::new(one.me.address.clone(), Incarnation(50));
-    one.transport.identity(new.clone());
-    one.transport.credentials(crate::peer::credentials());
-    thread.plan(plan(&new, &[(&two.me, 10)]));
+    let first = Peer::member(identity(1)).await;
+    let mut second = Peer::member(identity(2)).await;
+    let thread = BeatThread::start(&first.transport).unwrap();
+    thread.plan(plan(&first.me, &[(&second.me, 10)]));
+    second.beat().await;
+    let new = Identity::new(first.me.address.clone(), Incarnation(50));
+    first.transport.identity(new.clone());
+    first.transport.credentials(crate::peer::credentials());
+    thread.plan(plan(&new, &[(&second.me, 10)]));
     loop {
-        let beat = two.beat().await;
+        let beat = second.beat().await;
         if beat.from == new {
             break;
         }
-        assert_eq!(beat.from, one.me);
+        assert_eq!(beat.from, first.me);
     }
 }
 
 #[tokio::test]
 async fn full_host_loses_only_heartbeats() {
-    let one = Peer::member(identity(1)).await;
+    let first = Peer::member(identity(1)).await;
     let small = crate::peer::config(identity(2));
     let to = small.identity.clone();
     let (sender, mut events) = tokio::sync::mpsc::channel(1);
-    let two = doyen_runtime::transport::Transport::bind(small, sender)
+    let second = doyen_runtime::transport::Transport::bind(small, sender)
         .await
         .unwrap();
-    two.credentials(crate::peer::credentials());
-    let mut three = Peer::member(identity(3)).await;
-    let thread = BeatThread::start(&one.transport).unwrap();
-    thread.plan(plan(&one.me, &[(&to, 5), (&three.me, 5)]));
+    second.credentials(crate::peer::credentials());
+    let mut third = Peer::member(identity(3)).await;
+    let thread = BeatThread::start(&first.transport).unwrap();
+    thread.plan(plan(&first.me, &[(&to, 5), (&third.me, 5)]));
     // The third peer's heartbeats show that as many went to the second meanwhile.
     for _ in 0..40 {
-        three.beat().await;
+        third.beat().await;
     }
     // One was kept, the others were dropped: what comes next is new.
     let mut next = async || loop {

@@ -15,54 +15,54 @@ enum Kind {
 }
 
 /// The store operations of one incarnation.
-pub(super) struct StoreCalls {
+pub(super) struct StoreOperations {
     metadata: Arc<dyn MetaDataDao>,
-    bound: Duration,
+    store_timeout: Duration,
     tasks: JoinSet<Input>,
     /// The ticket and kind of each task, to answer for one that panics.
-    asked: HashMap<Id, (Ticket, Kind)>,
+    in_flight: HashMap<Id, (Ticket, Kind)>,
 }
 
-impl StoreCalls {
-    pub(super) fn new(metadata: Arc<dyn MetaDataDao>, bound: Duration) -> Self {
+impl StoreOperations {
+    pub(super) fn new(metadata: Arc<dyn MetaDataDao>, store_timeout: Duration) -> Self {
         Self {
             metadata,
-            bound,
+            store_timeout,
             tasks: JoinSet::new(),
-            asked: HashMap::new(),
+            in_flight: HashMap::new(),
         }
     }
 
     /// Drops all operations in flight. Their tickets mean nothing to the next incarnation.
     pub(super) fn forget(&mut self) {
         self.tasks = JoinSet::new();
-        self.asked.clear();
+        self.in_flight.clear();
     }
 
     /// Starts a commit. After a timeout its outcome is unknown (W4).
     pub(super) fn commit(&mut self, ticket: Ticket, transaction: Transaction) {
         let metadata = self.metadata.clone();
-        let bound = self.bound;
+        let store_timeout = self.store_timeout;
         let task = self.tasks.spawn(async move {
-            let answer = timeout(bound, metadata.commit(transaction)).await;
+            let answer = timeout(store_timeout, metadata.commit(transaction)).await;
             let outcome = answer.unwrap_or(CommitOutcome::Unknown);
             Input::Committed { ticket, outcome }
         });
-        self.asked.insert(task.id(), (ticket, Kind::Commit));
+        self.in_flight.insert(task.id(), (ticket, Kind::Commit));
     }
 
     /// Starts a read.
     pub(super) fn read(&mut self, ticket: Ticket, query: Query) {
         let metadata = self.metadata.clone();
-        let bound = self.bound;
+        let store_timeout = self.store_timeout;
         let task = self.tasks.spawn(async move {
-            let answer = timeout(bound, metadata.read(query)).await;
+            let answer = timeout(store_timeout, metadata.read(query)).await;
             let outcome = answer.unwrap_or_else(|_| ReadOutcome::Failed {
-                reason: format!("no answer within {} ms", bound.as_millis()),
+                reason: format!("no answer within {} ms", store_timeout.as_millis()),
             });
             Input::Read { ticket, outcome }
         });
-        self.asked.insert(task.id(), (ticket, Kind::Read));
+        self.in_flight.insert(task.id(), (ticket, Kind::Read));
     }
 
     /// The next response. Waits forever if no operation is in flight.
@@ -73,12 +73,12 @@ impl StoreCalls {
             };
             match joined {
                 Ok((id, input)) => {
-                    self.asked.remove(&id);
+                    self.in_flight.remove(&id);
                     return input;
                 }
                 Err(error) => {
                     tracing::error!(%error, "a store operation panicked");
-                    if let Some((ticket, kind)) = self.asked.remove(&error.id()) {
+                    if let Some((ticket, kind)) = self.in_flight.remove(&error.id()) {
                         return died(ticket, kind);
                     }
                 }
