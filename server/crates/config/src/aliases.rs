@@ -6,18 +6,12 @@ use super::report::{Problem, Report};
 
 /// The older name and the current one.
 pub(super) const ALIASES: &[(&str, &str)] = &[
-    (
-        "doyen.times.heartbeat_interval()",
-        "doyen.times.heartbeat-interval",
-    ),
+    ("doyen.times.beat", "doyen.times.heartbeat-interval"),
     (
         "doyen.times.slow-beat",
         "doyen.times.member-heartbeat-interval",
     ),
-    (
-        "doyen.times.unreachable_after()",
-        "doyen.times.unreachable-after",
-    ),
+    ("doyen.times.detection", "doyen.times.unreachable-after"),
     ("doyen.times.claim-after", "doyen.times.challenge-after"),
     (
         "doyen.times.challenge-wait",
@@ -28,10 +22,7 @@ pub(super) const ALIASES: &[(&str, &str)] = &[
         "doyen.times.challenge-interval",
     ),
     ("doyen.times.candidate-step", "doyen.times.candidate-delay"),
-    (
-        "doyen.times.store_heartbeat_interval()",
-        "doyen.times.store-heartbeat-interval",
-    ),
+    ("doyen.times.pulse", "doyen.times.store-heartbeat-interval"),
     (
         "doyen.times.idle-barrier",
         "doyen.times.store-probe-interval",
@@ -144,7 +135,7 @@ mod tests {
 
     #[test]
     fn command_line_overrides_either_name() {
-        let older = "doyen.times.heartbeat_interval()";
+        let older = "doyen.times.beat";
         let current = "doyen.times.heartbeat-interval";
         for (in_file, on_command_line) in [(older, current), (current, older)] {
             let set = format!("{on_command_line}=150ms");
@@ -159,8 +150,7 @@ mod tests {
     fn both_names_are_an_error() {
         let (_, report) = load("doyen.times { beat = 100, heartbeat-interval = 150 }", &[]);
         let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
-        let expected =
-            "doyen.times.heartbeat_interval(): is the older name of doyen.times.heartbeat-interval";
+        let expected = "doyen.times.beat: is the older name of doyen.times.heartbeat-interval";
         assert!(
             errors.len() == 1 && errors[0].contains(expected),
             "{errors:?}"
