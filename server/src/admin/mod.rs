@@ -2,7 +2,9 @@
 
 pub(crate) mod backup;
 pub(crate) mod certificates;
+mod disk;
 pub(crate) mod doctor;
+mod finding;
 pub(crate) mod import;
 pub(crate) mod ownership;
 pub(crate) mod preflight;

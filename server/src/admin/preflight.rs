@@ -3,6 +3,7 @@
 //! The start, `doyen config check` and `doyen doctor` all run these checks. The files that a server
 //! only reads are checked with the configuration.
 
+use super::disk::nearest_existing;
 use super::ownership;
 use super::stores::backend;
 use anyhow::anyhow;
@@ -191,10 +192,4 @@ fn permitted(path: &Path, access: Access) -> Result<(), Failure> {
             path.display()
         ))
     })
-}
-
-/// A link to nothing counts as existing: no folder can be created in its place.
-pub(crate) fn nearest_existing(path: &Path) -> &Path {
-    let exists = |path: &&Path| path.symlink_metadata().is_ok();
-    path.ancestors().find(exists).unwrap_or(path)
 }

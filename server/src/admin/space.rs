@@ -1,13 +1,12 @@
 //! Asks the stores for their space, for `doyen doctor` and a server's metrics. It only reads, and may
 //! block its thread.
 
-use super::preflight::nearest_existing;
+use super::disk;
 use super::stores::{backend, postgres};
 use doyen_config::{BinaryKind, Settings};
 use doyen_service::headroom::{Space, Warning, mib};
 use doyen_stores::binaries::hdfs::HdfsOptions;
 use doyen_stores::binaries::hdfs::quota::{Quota, quotas};
-use std::path::Path;
 
 pub(crate) async fn of_metadata(settings: &Settings) -> anyhow::Result<Space> {
     backend(&settings.store).measure(settings).await
@@ -15,7 +14,7 @@ pub(crate) async fn of_metadata(settings: &Settings) -> anyhow::Result<Space> {
 
 pub(crate) async fn of_binaries(settings: &Settings) -> anyhow::Result<Space> {
     match &settings.binaries {
-        BinaryKind::Files => of_disk(&settings.binaries_dir.join("binaries")),
+        BinaryKind::Files => disk::free_space(&settings.binaries_dir.join("binaries")),
         BinaryKind::Hdfs(options) => of_hdfs(options).await,
         BinaryKind::S3(_) => Ok(Space::default()),
         BinaryKind::Postgres(options) => {
@@ -23,14 +22,6 @@ pub(crate) async fn of_binaries(settings: &Settings) -> anyhow::Result<Space> {
             Ok(postgres::measure_tables(options, &tables).await?.1)
         }
     }
-}
-
-pub(super) fn of_disk(path: &Path) -> anyhow::Result<Space> {
-    let disk = rustix::fs::statvfs(nearest_existing(path))?;
-    Ok(Space {
-        free_bytes: Some(disk.f_bavail.saturating_mul(disk.f_frsize)),
-        ..Space::default()
-    })
 }
 
 async fn of_hdfs(options: &HdfsOptions) -> anyhow::Result<Space> {

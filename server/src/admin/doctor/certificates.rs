@@ -1,7 +1,7 @@
 //! Checks the certificates of this server's ports, and how long they last.
 
-use super::finding::{Finding, Verdict};
 use crate::admin::certificates::{Certificate, examine};
+use crate::admin::finding::{Finding, Verdict};
 use doyen_config::Configuration;
 use doyen_support::net::tls::expiry::Expiry;
 use time::{Duration, OffsetDateTime};

@@ -1,6 +1,6 @@
 //! Checks the configuration itself, this server's place in the seed list, and its strategy.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use doyen_config::ConfigArgs;
 use doyen_config::{Configuration, Input, Scope};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Checks `doyen.spark-ui.event-log-dir`, if it is a local folder. Spark does not create it.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use std::path::Path;
 
 pub(super) fn check(folder: Option<&str>) -> Option<Finding> {

@@ -1,7 +1,7 @@
 //! Checks the owners and permissions of a server's folders, and the space on their disks.
 
-use super::finding::{Finding, Verdict};
-use crate::admin::preflight::nearest_existing;
+use crate::admin::disk::nearest_existing;
+use crate::admin::finding::{Finding, Verdict};
 use doyen_config::{BinaryKind, Settings};
 use rustix::fs::{Access, access, statvfs};
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Reports how full the stores are.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use crate::admin::space;
 use crate::admin::stores::backend;
 use doyen_config::Settings;

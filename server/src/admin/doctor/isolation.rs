@@ -1,6 +1,6 @@
 //! Reports whether the job authors of a site with logins are administrators.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use doyen_config::Configuration;
 use doyen_config::features::isolation::{Isolation, REMEDY, WARNING};
 

@@ -1,6 +1,6 @@
 //! Checks that jobs may have the keytab which drivers get.
 
-use super::finding::{Finding, Verdict};
+use crate::admin::finding::{Finding, Verdict};
 use doyen_config::Settings;
 use doyen_config::features::driver_access::DriverAccess;
 use doyen_core::jobs::application::is_cluster_mode;

@@ -11,7 +11,6 @@
 mod certificates;
 mod configuration;
 mod event_logs;
-pub(super) mod finding;
 mod folders;
 mod headroom;
 mod isolation;
@@ -23,6 +22,7 @@ mod spark;
 mod stores;
 mod tables;
 
+use super::finding::{Finding, Verdict};
 use super::preflight;
 use crate::client::connection::ConnectionArgs;
 use clap::Args;
@@ -30,7 +30,6 @@ use doyen_config::ConfigArgs;
 use doyen_config::{Configuration, Settings};
 use doyen_support::exit;
 use doyen_support::text;
-use finding::{Finding, Verdict};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};

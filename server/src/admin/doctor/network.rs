@@ -1,6 +1,6 @@
 //! Checks this server's ports, and the cluster ports of the other seed nodes.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use doyen_config::Settings;
 use doyen_core::identity::Address;
 use doyen_runtime::own_name::listen_addresses;

@@ -1,6 +1,6 @@
 //! Checks the OpenID provider, and the console's client there.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use doyen_auth::Logins;
 use doyen_auth::provider_health::Diagnosis;
 use doyen_auth::settings::LoginSettings;

@@ -1,7 +1,7 @@
 //! Checks running servers over HTTP: this host's if its port is in use, and those of `--url`.
 
-use super::finding::Finding;
 use super::network::is_free;
+use crate::admin::finding::Finding;
 use crate::client::connection::{ConnectionArgs, is_exposed};
 use anyhow::anyhow;
 use doyen_config::Settings;

@@ -1,6 +1,6 @@
 //! Checks Spark, Java and Python, as the driver of a context with default settings finds them.
 
-use super::finding::{Finding, Verdict};
+use crate::admin::finding::{Finding, Verdict};
 use anyhow::anyhow;
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;

@@ -1,8 +1,8 @@
 //! Checks the metadata store and the binary store. Their usual clients create what is missing, so
 //! these checks use connections that only read.
 
-use super::finding::Finding;
 use super::folders::writable;
+use crate::admin::finding::Finding;
 use crate::admin::preflight;
 use crate::admin::stores::{backend, postgres};
 use doyen_config::{BinaryKind, Settings};

@@ -1,6 +1,6 @@
 //! Checks where contexts would keep their tables.
 
-use super::finding::Finding;
+use crate::admin::finding::Finding;
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_engine::environment;

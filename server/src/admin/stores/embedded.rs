@@ -1,9 +1,8 @@
 //! The embedded store, in the data directory of this host.
 
 use super::{Backend, CHECK, Client, LocalFiles};
-use crate::admin::doctor::finding::Finding;
-use crate::admin::preflight::nearest_existing;
-use crate::admin::space;
+use crate::admin::disk::{self, nearest_existing};
+use crate::admin::finding::Finding;
 use async_trait::async_trait;
 use doyen_config::Settings;
 use doyen_core::store::content::Content;
@@ -49,7 +48,7 @@ impl Backend for Embedded {
         let file = listing::database(&settings.data_dir);
         Ok(Space {
             used_bytes: Some(file.metadata().map_or(0, |file| file.len())),
-            ..space::of_disk(&file)?
+            ..disk::free_space(&file)?
         })
     }
 

@@ -4,7 +4,7 @@ mod embedded;
 pub(super) mod postgres;
 mod zookeeper;
 
-use super::doctor::finding::Finding;
+use super::finding::Finding;
 use async_trait::async_trait;
 use doyen_config::{Settings, StoreKind};
 use doyen_core::jobs::recovery::StoreHistory;

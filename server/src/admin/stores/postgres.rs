@@ -1,7 +1,7 @@
 //! PostgreSQL as the metadata store. The binary store shares its checks of the database.
 
 use super::{Backend, CHECK, Client, LocalFiles};
-use crate::admin::doctor::finding::Finding;
+use crate::admin::finding::Finding;
 use async_trait::async_trait;
 use doyen_config::Settings;
 use doyen_core::store::content::Content;

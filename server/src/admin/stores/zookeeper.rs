@@ -1,7 +1,7 @@
 //! ZooKeeper as the metadata store.
 
 use super::{Backend, CHECK, Client, LocalFiles};
-use crate::admin::doctor::finding::Finding;
+use crate::admin::finding::Finding;
 use anyhow::{anyhow, bail, ensure};
 use async_trait::async_trait;
 use doyen_config::Settings;

@@ -1,4 +1,4 @@
-//! The result of a check: a verdict, its evidence and a remedy.
+//! The result of a check of `doyen doctor`: a verdict, its evidence and a remedy.
 
 use serde::Serialize;
 use std::fmt::{self, Display};
