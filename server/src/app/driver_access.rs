@@ -8,7 +8,7 @@ use super::stores::Stores;
 use crate::admin::stores::Rollback;
 use doyen_config::Configuration;
 use doyen_core::identity::ClusterId;
-use doyen_core::jobs::driver::Heeded;
+use doyen_core::jobs::driver::WatchFilter;
 use doyen_core::jobs::relay::{AttemptId, Route};
 use doyen_core::records::cluster::Secret;
 use doyen_relay::driver::{RelayedBinaries, RelayedStore};
@@ -44,7 +44,7 @@ impl DriverStores {
         let cluster = ClusterId::new(args.cluster.clone());
         let times = config.cluster.core.times();
         let Some(secret) = secret else {
-            let filter = Heeded::new(&cluster, &attempt.context);
+            let filter = WatchFilter::new(&cluster, &attempt.context);
             let stores = Stores::open_for(filter, &config.settings(), &args.data_dir)?;
             return Ok(Self {
                 metadata: stores.metadata,

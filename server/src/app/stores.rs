@@ -3,7 +3,7 @@
 use super::watch_filter::FilteredStore;
 use crate::admin::stores::{History, Rollback, backend};
 use doyen_config::{BinaryKind, Settings};
-use doyen_core::jobs::driver::Heeded;
+use doyen_core::jobs::driver::WatchFilter;
 use doyen_metadata::folders::FolderList;
 use doyen_metadata::zookeeper::Watched;
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
@@ -65,7 +65,7 @@ impl Stores {
     /// Like [`Self::open`], for a driver, which gets only the changes that pass its filter: a busy
     /// store has thousands of changes a second, and a host may have many drivers.
     pub(super) fn open_for(
-        filter: Heeded,
+        filter: WatchFilter,
         settings: &Settings,
         data_dir: &Path,
     ) -> Result<Self, Failure> {

@@ -1,7 +1,7 @@
 //! A driver's store, which passes on only the changes that the driver watches.
 
 use async_trait::async_trait;
-use doyen_core::jobs::driver::Heeded;
+use doyen_core::jobs::driver::WatchFilter;
 use doyen_core::store::transaction::{CommitOutcome, Query, ReadOutcome, Transaction};
 use doyen_runtime::store::{Changes, MetaDataDao};
 use futures_util::StreamExt;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub(super) struct FilteredStore {
     pub(super) store: Arc<dyn MetaDataDao>,
-    pub(super) filter: Heeded,
+    pub(super) filter: WatchFilter,
 }
 
 #[warn(clippy::missing_trait_methods, reason = "a wrapper forwards all")]
