@@ -1,7 +1,7 @@
 //! Callbacks: each server's task that carries out core's [`Delivery`], and the receivers.
 //!
-//! The task lives, pauses and dies with its server's process, and reaches the store as that does. It
-//! runs only in schedules that have a callback.
+//! The task starts, pauses and ends with its server's process, and shares its access to the store.
+//! It runs only in schedules that have a callback.
 
 use super::Env;
 use super::events::{Event, Pid};
@@ -32,7 +32,7 @@ fn policy() -> RetryPolicy {
     policy
 }
 
-/// What the task of one server holds.
+/// The state of one server's task.
 #[derive(Debug, Default)]
 pub(crate) struct Sender {
     followed: BTreeMap<JobId, Followed>,
@@ -57,7 +57,7 @@ enum Purpose {
     Deliver(JobId),
 }
 
-/// What a task does next.
+/// The next step of a task.
 #[derive(Debug)]
 pub(crate) enum CallbackEvent {
     /// It lists the pending callbacks.

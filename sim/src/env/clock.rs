@@ -17,20 +17,20 @@ pub(crate) enum ClockChange {
     Freeze(bool),
 }
 
-/// Maps the world's time to what a process reads.
+/// Maps simulated time to the time that a process reads.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// Since this time of the world…
+    /// The simulated time of the last change.
     since: Time,
-    /// …it counts on from this reading…
+    /// Its reading at that time.
     reading: Time,
-    /// …so many parts in a million faster.
+    /// Its drift since then, in parts per million.
     ppm: i32,
     frozen: bool,
 }
 
 impl Clock {
-    /// A true clock that reads `reading` when the world's time is `now`.
+    /// An accurate clock that reads `reading` at the simulated time `now`.
     #[must_use]
     pub const fn new(now: Time, reading: Time) -> Self {
         Self {
@@ -41,7 +41,7 @@ impl Clock {
         }
     }
 
-    /// What it reads at this time of the world.
+    /// Its reading at this simulated time.
     #[must_use]
     pub fn read(&self, now: Time) -> Time {
         let passed = now.as_nanos().saturating_sub(self.since.as_nanos());
@@ -56,8 +56,8 @@ impl Clock {
         Time::from_nanos(u64::try_from(total).unwrap_or(u64::MAX))
     }
 
-    /// The first time of the world at which it reads `wanted` or later; `None` while it is frozen
-    /// before that.
+    /// The first simulated time at which it reads `wanted` or later; `None` if it is frozen before
+    /// that.
     #[must_use]
     pub fn when(&self, wanted: Time) -> Option<Time> {
         let ahead = wanted.as_nanos().saturating_sub(self.reading.as_nanos());
@@ -84,19 +84,19 @@ impl Clock {
         self.since = now;
     }
 
-    /// From now on it runs so many parts in a million faster; slower when negative.
+    /// Sets its drift in parts per million. A negative drift makes it slower.
     pub fn drift(&mut self, now: Time, ppm: i32) {
         self.settle(now);
         self.ppm = ppm.clamp(-999_999, 10_000_000);
     }
 
-    /// It jumps ahead.
+    /// Advances it at once.
     pub fn step(&mut self, now: Time, by: Duration) {
         self.settle(now);
         self.reading = self.reading.after(by);
     }
 
-    /// It stands still, or goes on from where it stood.
+    /// Freezes it, or lets it continue from its frozen reading.
     pub fn freeze(&mut self, now: Time, frozen: bool) {
         self.settle(now);
         self.frozen = frozen;

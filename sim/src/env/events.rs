@@ -67,7 +67,7 @@ pub(crate) enum Event<E> {
     ClientRead(Pid, Time, RequestId, Box<ReadOutcome>),
     /// A client sends the request with this index in the workload.
     Ask(usize),
-    /// A load goes on.
+    /// The next step of a load.
     Load(LoadEvent),
     /// A command reaches a process.
     Request(Pid, Box<Command>),
@@ -81,9 +81,9 @@ pub(crate) enum Event<E> {
     Engine(AttemptId, EngineStep),
     /// A server continues to kill a driver.
     Kill(Pid, Box<KillInProgress>),
-    /// A server's task for callbacks goes on.
+    /// The next step of a server's callback task.
     Callback(Pid, Box<CallbackEvent>),
-    /// Another background task of a process goes on.
+    /// The next step of another background task.
     Task(Pid, Box<TaskEvent>),
     /// Something happens in the cluster manager or on a worker.
     Manager(ManagerEvent),
@@ -106,13 +106,13 @@ pub(crate) enum Event<E> {
 pub(crate) enum EngineStep {
     /// It takes jobs.
     Ready,
-    /// It has ended as it was told to.
+    /// It has stopped on request.
     Stopped,
     /// A job's code begins.
     Runs(JobId),
     /// A job's code returns.
     Returns(JobId),
-    /// A job is gone since it was told to end; whether it took SIGKILL.
+    /// A killed job has ended. The flag says whether that needed SIGKILL.
     Gone(JobId, bool),
     /// The keeper has ended everything of a dead driver.
     Swept,
@@ -191,7 +191,7 @@ struct Place {
 }
 
 impl Place {
-    /// Its place in the order as one number: compared at once.
+    /// Its position in the order as one number, for a fast comparison.
     fn number(self) -> u128 {
         (u128::from(self.at.as_nanos()) << 64) | u128::from(self.tie)
     }
@@ -220,14 +220,14 @@ impl Ord for Place {
 /// The length of the sorted list of imminent events.
 const NEAR_MAX: usize = 64;
 
-/// Planned events: their small places in order, the events themselves in slots that are used again.
+/// The planned events. Only their small keys are sorted; the events stay in reusable slots.
 ///
-/// Most events are planned for soon. The next ones lie in a short sorted list, where a new one is
-/// put near its end and taken from there; the others wait in a heap.
+/// Most events are due soon. Those are in a short sorted list, where inserting and removing near
+/// the end is cheap. The others wait in a heap.
 pub(crate) struct Queue<E> {
-    /// The next ones, the last of them first.
+    /// The imminent events, latest first.
     near: Vec<Place>,
-    /// Those that come after all of these.
+    /// The events after all imminent ones.
     far: BinaryHeap<Reverse<Place>>,
     slots: Vec<Option<Event<E>>>,
     free: Vec<u32>,
@@ -279,7 +279,7 @@ impl<E: BackendEvent> Queue<E> {
         if self.near.first().is_none_or(|last| place > *last) {
             return self.far.push(Reverse(place));
         }
-        // Most come soon, so near the end.
+        // Most are due soon, so search from the end.
         let before = self.near.iter().rposition(|one| *one > place);
         let index = before.map_or(0, |at| at + 1);
         self.near.insert(index, place);
@@ -342,7 +342,7 @@ mod tests {
         let mut planned = BTreeSet::new();
         for round in 0..3_000_usize {
             let ahead = [3, 50, 5_000][round % 3];
-            // As many are planned as taken, but for the first and the last thousand.
+            // As many are planned as taken, except in the first and the last thousand rounds.
             for _ in 0..[2, 1, 0][round / 1_000] {
                 let at = now + random.below(ahead);
                 let number = planned.len() + round;

@@ -15,11 +15,11 @@ use doyen_core::records::context::{IntentNumber, Owner, ProcessId};
 use doyen_core::time::Time;
 use std::collections::BTreeMap;
 
-/// Names a machine of a run.
+/// The index of a machine in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostId(pub usize);
 
-/// Names an attempt of a run: one driver process and what it started.
+/// The index of an attempt in a run: one driver process and everything that it started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AttemptId(pub usize);
 
@@ -31,7 +31,7 @@ pub struct Host {
     /// How often it has booted.
     pub boot: u32,
     pids: u32,
-    /// Who has a pid now, and since when: an attempt, or somebody else.
+    /// The start time of the process with each pid, and its attempt if it is a driver.
     processes: BTreeMap<u32, (u64, Option<AttemptId>)>,
     /// The drivers that have signed their context's lock file in its data folder.
     signatures: Vec<Incarnation>,
@@ -51,7 +51,7 @@ pub(crate) struct RunningJob {
     pub(crate) dies: bool,
     /// It ends with an error.
     pub(crate) fails: bool,
-    /// Its validation says no.
+    /// It fails its validation.
     pub(crate) is_invalid: bool,
     /// Its configuration, result and log are objects of the binary store.
     pub(crate) uses_objects: bool,
@@ -63,7 +63,7 @@ pub(crate) struct RunningJob {
 #[derive(Clone, Debug)]
 pub(crate) struct EngineChild {
     pub(crate) is_ready: bool,
-    /// Told to end.
+    /// It was asked to stop.
     pub(crate) is_ending: bool,
     pub(crate) ignores_term: bool,
     pub(crate) jobs: BTreeMap<JobId, RunningJob>,
@@ -80,20 +80,21 @@ pub struct DriverAttempt {
     pub(crate) process: ProcessId,
     pub(crate) launch: Option<DriverLaunch>,
     pub(crate) launcher: NodeId,
-    /// Where its process lives, once it has come to life.
+    /// The node of its process, once that has started.
     pub(crate) node: Option<NodeId>,
     /// Its process holds the lock.
     pub(crate) is_driver_alive: bool,
     pub(crate) engine: Option<EngineChild>,
-    /// Its lock is no use: another data folder, a file that was removed, a file system without locks.
+    /// Its lock excludes nothing: it has another data folder, the file was removed, or the file
+    /// system has no locks.
     pub(crate) without_lock: bool,
-    /// Its child outlives it until the keeper's bound.
+    /// Its child outlives it until the keeper's timeout.
     pub(crate) orphans: bool,
     /// When its keeper kills the engine, by the driver's clock.
     pub(crate) lease: Option<Time>,
     /// Until when it waits for a lock that its predecessor holds.
     pub(crate) waits_for_lock_until: Time,
-    /// Its children do not heed SIGTERM.
+    /// Its children ignore SIGTERM.
     pub(crate) ignores_term: bool,
     /// The tag of its executors, if it has any.
     pub(crate) tag: Option<Tag>,
@@ -104,13 +105,14 @@ pub struct DriverAttempt {
 }
 
 impl DriverAttempt {
-    /// Whether any process of it lives.
+    /// Whether any of its processes is alive.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.is_driver_alive || self.engine.is_some()
     }
 
-    /// Whether any process of it shows by lock and mark that it lives: driver, keeper and child do (E3).
+    /// Whether a live process can be detected by lock and mark, which driver, keeper and child all
+    /// have (E3).
     fn shows(&self) -> bool {
         #[cfg(feature = "planted")]
         if is_planted(Bug::ChildWithoutLock) {
@@ -127,7 +129,7 @@ pub struct Hosts {
     pub(crate) attempts: Vec<DriverAttempt>,
 }
 
-/// What a launch is given.
+/// The arguments of a launch.
 #[derive(Clone, Debug)]
 pub(crate) struct NewAttempt {
     pub(crate) context: ContextId,
@@ -139,7 +141,7 @@ pub(crate) struct NewAttempt {
 }
 
 impl Hosts {
-    /// One more machine.
+    /// Adds a machine.
     pub fn add(&mut self, name: &str) -> HostId {
         self.hosts.push(Host {
             name: name.to_owned(),
@@ -191,7 +193,7 @@ impl Hosts {
         &self.hosts[id.0]
     }
 
-    /// A process is started for a launch; it has a pid, and holds no lock yet.
+    /// Starts the process of a launch. It has a pid, and holds no lock yet.
     pub(crate) fn start(&mut self, now: Time, new: NewAttempt) -> AttemptId {
         let id = AttemptId(self.attempts.len());
         let boot = self.namespace_of(new.host);
@@ -288,7 +290,7 @@ impl Hosts {
         self.hosts[host.0].processes.insert(pid, (start, None));
     }
 
-    /// No lock file is there any more; whoever held one holds what nobody else sees.
+    /// Deletes all lock files. Locks that are still held become invisible to other processes.
     pub(crate) fn lose_data(&mut self, id: HostId) {
         let volume = self.hosts[id.0].volume;
         self.hosts[volume.0].signatures.clear();
@@ -305,7 +307,7 @@ impl Hosts {
         host.processes.clear();
     }
 
-    /// What a server finds out about an attempt: it collects the evidence, and core judges it (E3).
+    /// A server's verdict on an attempt: this collects the evidence, and core judges it (E3).
     pub(crate) fn verify(
         &self,
         host: HostId,
@@ -373,7 +375,7 @@ impl Hosts {
         found.is_some_and(|(start, of)| *start == one.process.start_time && of.is_some())
     }
 
-    /// Whether anything of an attempt really lives, anywhere.
+    /// Whether any process of an attempt is really alive, on any host.
     pub(crate) fn is_really_alive(&self, context: &ContextId, driver: Option<Incarnation>) -> bool {
         let mut of = self.attempts.iter();
         of.any(|one| {
@@ -383,7 +385,8 @@ impl Hosts {
         })
     }
 
-    /// Whom a kill hits: the process of this pid, if it is the one that was meant (E5).
+    /// The attempt that a kill hits: that of the process with this pid, if its start time matches
+    /// (E5).
     pub(crate) fn find(&self, host: HostId, owner: &Owner) -> Option<AttemptId> {
         let here = &self.hosts[host.0];
         if owner.process.boot != self.namespace_of(host) {

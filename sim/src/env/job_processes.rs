@@ -23,10 +23,10 @@ const TERM_TO_KILL: Duration = Duration::from_secs(2);
 /// The keeper's grace for children of a dead driver.
 const KEEPER_GRACE: Duration = Duration::from_millis(1_500);
 
-/// The main class of a job whose validation says no.
+/// The main class of a job that fails its validation.
 pub(super) const INVALID: &str = "invalid";
 
-/// What an engine says of such a job.
+/// The engine's report of such a job.
 fn refused(job: JobId) -> EffectReport {
     let error = JobError::new("doyen.ValidationFailed", "told to be invalid");
     let refusal = JobRefusal::ValidationFailed { error };
@@ -213,7 +213,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.plan_engine(id, takes.saturating_add(grace), step);
     }
 
-    /// Something happens in an engine, whatever its driver does meanwhile.
+    /// Takes a step of an engine, which does not depend on its driver.
     pub(crate) fn engine_step(&mut self, id: AttemptId, step: EngineStep) {
         if let EngineStep::LeaseDue(until) = step {
             return self.check_lease(id, until);
@@ -324,7 +324,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.report_to_driver(id, takes, report);
     }
 
-    /// A job is not in its engine any more.
+    /// Removes a job from its engine.
     fn job_gone(&mut self, id: AttemptId, job: &JobId) -> Option<RunningJob> {
         let attempt = &mut self.hosts[id];
         let driver = attempt.driver;
@@ -363,8 +363,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// The engine child dies without having been asked to; its jobs with it. Half of the times their
-    /// keeper is gone too, and nobody tells of them.
+    /// The engine process dies unexpectedly, and its jobs with it. Half of the time the keeper dies
+    /// too, so the jobs' failures are not reported.
     pub(crate) fn engine_dies(&mut self, id: AttemptId) {
         let engine = self.hosts[id].engine.as_ref();
         if engine.is_none_or(|engine| engine.is_ending) {
@@ -435,7 +435,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.plan_engine(id, takes, EngineStep::Swept);
     }
 
-    /// Everything that a driver started is gone.
+    /// Ends everything that a driver started.
     pub(crate) fn sweep(&mut self, id: AttemptId) {
         if self.hosts[id].engine.is_some() {
             self.end_jobs(id, |job| EffectReport::JobKilled {

@@ -31,7 +31,7 @@ const KEEPER_WITHIN: Duration = Duration::from_secs(5);
 const LOCK_WITHIN: Duration = Duration::from_secs(10);
 pub(super) const KILL_POLL: Duration = Duration::from_millis(50);
 
-/// A kill under way.
+/// A kill in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct KillInProgress {
     context: ContextId,
@@ -44,7 +44,7 @@ pub(crate) struct KillInProgress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The driver was told to end.
+    /// The driver got SIGTERM.
     Terminated,
     /// The driver is gone; its keeper ends the rest.
     Keeper,
@@ -78,7 +78,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// A report reaches its process after a while.
+    /// Delivers a report to its process after a delay.
     pub(crate) fn report(&mut self, pid: Pid, after: Duration, report: EffectReport) {
         let event = Event::Input(pid, Box::new(Input::EffectReport(report)));
         self.queue.push(self.now.after(after), event);
@@ -151,7 +151,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             self.launch_here(&submission);
             if self.launch_fault(id, LaunchFault::Doubled) {
                 let double = self.launch_here(&submission);
-                // A double may come where locks are no use.
+                // The duplicate may start where locks exclude nothing.
                 self.hosts[double].without_lock = self.nodes[id].random.launch.below(2) == 0;
             }
         }
@@ -197,7 +197,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 driver,
             ));
         }
-        // A first driver that finds the lock held is a double, which gains nothing by waiting.
+        // A first driver that finds the lock held is a duplicate, which gains nothing by waiting.
         if context.attempt() > 1 || !context.failed_hosts().is_empty() || context.has_lost_spare() {
             self.hosts[attempt].waits_for_lock_until = self.now.after(takes + LOCK_WITHIN);
         }
@@ -263,7 +263,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.start_process(node, ProcessSpec::Driver(config, launch));
     }
 
-    /// This host answers first; the cluster manager is asked about a driver that it cannot tell of.
+    /// Checks this host first, and asks the cluster manager about a driver that the host does not
+    /// know.
     fn verify(
         &mut self,
         pid: Pid,
@@ -401,7 +402,7 @@ fn disk_full() -> JobError {
     ))
 }
 
-/// The identity of a driver, which listens nowhere; the name keeps drivers of one host apart.
+/// The identity of a driver, which has no port. The name distinguishes the drivers of one host.
 fn driver_identity(driver: Incarnation) -> Identity {
     Identity::new(Address::new(format!("driver-{driver}"), 0), driver)
 }

@@ -1,5 +1,5 @@
-//! The keeper's count of its driver's lease (rules E4, E7). A keeper runs on while its driver is
-//! paused. It shares the driver's clock, and sleeps only with the machine.
+//! The keeper's count of its driver's lease (rules E4, E7). A keeper keeps running while its driver
+//! is paused. It shares the driver's clock, and is paused only when the machine is suspended.
 
 use super::Env;
 use super::events::{EngineStep, Event};
@@ -10,7 +10,8 @@ use crate::trace::observation::{NodeId, Sink};
 use doyen_core::time::Time;
 use std::time::Duration;
 
-/// How often an expiry is checked whose time is not known: the clock is frozen, or the machine asleep.
+/// The interval for checking an expiry whose time is unknown, because the clock is frozen or the
+/// machine is suspended.
 const POLL: Duration = Duration::from_millis(100);
 /// A lease that lasts longer than any run needs no timer.
 const HORIZON: Duration = Duration::from_secs(86_400);

@@ -30,7 +30,7 @@ const WAKES_PER_MILLI_MAX: u32 = 50;
 
 /// The secret of every simulated cluster.
 pub(crate) const SECRET: &str = "simulated";
-/// What the runtime tells waiting clients when its process stops.
+/// The runtime's answer to waiting clients when its process stops.
 const STOPPING: &str = "this process is stopping";
 
 /// Everything that a process is created from.

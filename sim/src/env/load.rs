@@ -150,7 +150,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.with_door(pid, |door, now| door.admission.store_called(now));
     }
 
-    /// Shows a server's admission the outcome of a store operation, if this event is one.
+    /// Reports the outcome of a store operation to a server's admission, if this event is one.
     pub(super) fn note_store_outcome(&mut self, event: &Event<X::Event>) {
         let read = |outcome: &_| (Access::Read, matches!(outcome, ReadOutcome::Snapshot(_)));
         let (pid, sent, (access, has_responded)) = match event {

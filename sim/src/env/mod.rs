@@ -100,7 +100,7 @@ pub(crate) struct Env<X: Executor, S> {
     pub(crate) events: u64,
     pub(crate) queue: Queue<X::Event>,
     pub(crate) nodes: Nodes<X>,
-    /// The node and life of every incarnation so far.
+    /// The node and number of every incarnation so far.
     pub(crate) pids: BTreeMap<Incarnation, Pid>,
     pub(crate) paths: Paths,
     pub(crate) store: SimStore,

@@ -1,4 +1,4 @@
-//! The binary store, and those who fill it: uploads, jobs with large configurations and results, and
+//! The binary store, and what fills it: uploads, jobs with large configurations and results, and
 //! logs. A process reaches it whenever it reaches the metadata store.
 
 use super::Env;
@@ -54,7 +54,8 @@ fn instant(stamp: Stamp) -> String {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    /// Handles a request about a binary or data file. A server that cannot take it refuses it unseen.
+    /// Handles a request about a binary or data file. A server that cannot take it refuses it
+    /// without an observation.
     pub(super) fn request_change(&mut self, node: NodeId, what: &Request, user: String) {
         let Some(layout) = self.layout_for_objects(node) else {
             return;
@@ -90,7 +91,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     hash,
                     binary_type: BinaryType::Jar,
                     uploaded: Stamp(0),
-                    // Tells the versions of two uploads apart.
+                    // Distinguishes the versions of two uploads.
                     bytes: self.events,
                 };
                 match requester {

@@ -13,7 +13,7 @@ impl Side {
     /// The metadata store.
     pub const STORE: Self = Self(0);
 
-    /// A node's place among all sides.
+    /// The side of a node.
     #[must_use]
     pub const fn of(node: NodeId) -> Self {
         Self(node.0 as usize + 1)
@@ -30,42 +30,42 @@ impl Side {
 /// Whether packets get through, one way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Path {
-    /// They do.
+    /// Packets arrive.
     Open,
-    /// They vanish.
+    /// Packets are dropped silently.
     Drops,
-    /// They are refused on the way, with a reset.
+    /// Packets are refused on the way, with a reset.
     Refuses,
 }
 
-/// How a link is while a fault makes it worse.
+/// The quality of a link during a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quality {
-    /// Further latency.
+    /// The added latency.
     pub latency: Duration,
-    /// Up to so much more.
+    /// The max random latency on top of that.
     pub jitter: Duration,
-    /// Of a thousand packets so many are lost.
+    /// Lost packets per thousand.
     pub loss: u32,
-    /// Losses come in bursts of so many.
+    /// The length of a burst of losses.
     pub burst: u32,
-    /// Of a thousand beats so many come twice.
+    /// Duplicated heartbeats per thousand.
     pub duplicate: u32,
-    /// Of a thousand beats so many overtake others.
+    /// Reordered heartbeats per thousand.
     pub reorder: u32,
 }
 
-/// A beat out of order is so late at most, in microseconds.
+/// The max delay of a duplicated or reordered heartbeat, in microseconds.
 const LATEST_BEAT: u64 = 3_000_000;
 
-/// What becomes of a beat on a bad link.
+/// What happens to a heartbeat on a bad link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BeatFate {
-    /// It arrives in its order.
+    /// It arrives in order.
     Once,
-    /// It arrives, and once more so much later.
+    /// It arrives, and a copy follows after this delay.
     Twice(Duration),
-    /// It arrives so much later, out of order.
+    /// It arrives after this delay, out of order.
     Late(Duration),
     /// It does not arrive.
     Lost,
@@ -77,7 +77,7 @@ struct Row {
     refuses: u16,
     latency: Random,
     loss: Random,
-    /// So many more packets of a burst are lost.
+    /// The remaining losses of the current burst.
     burst_left: u32,
 }
 
@@ -92,22 +92,22 @@ struct BadLink {
 pub struct Paths {
     streams: Streams,
     rows: Vec<Vec<Row>>,
-    /// How many cuts there are, so that a whole network is asked quickly.
+    /// The number of blocked paths, for a fast check of an intact network.
     cuts: usize,
     bad: Vec<BadLink>,
-    /// Sides whose machine sleeps: nothing answers there.
+    /// How many faults keep the machine of each side suspended.
     asleep: Vec<u16>,
     sleepers: usize,
 }
 
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Unacknowledged for so long, a connection ends (`TCP_USER_TIMEOUT`).
+/// A connection ends after this long without an acknowledgement (`TCP_USER_TIMEOUT`).
 pub(crate) const USER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first retransmission of TCP on Linux; each further one waits twice as long.
 pub(super) const RETRANSMIT: Duration = Duration::from_millis(200);
-/// After three seconds the last one gets through: one more, and the connection would be given up
-/// (`TCP_USER_TIMEOUT`).
+/// The last retransmission gets through, after three seconds. One more would exceed
+/// `TCP_USER_TIMEOUT`.
 const RETRANSMITS_MAX: u32 = 4;
 
 impl Paths {
@@ -126,7 +126,7 @@ impl Paths {
         paths
     }
 
-    /// One more side, connected with all.
+    /// Adds a side that is connected with all others.
     pub fn add(&mut self) {
         let new = self.rows.len();
         let row = |streams: &Streams, from: usize, to: usize| Row {
@@ -175,7 +175,7 @@ impl Paths {
         self.path(one, other) == Path::Open && self.path(other, one) == Path::Open
     }
 
-    /// Cuts a path one way; each cut needs a `mend` of its own.
+    /// Blocks a path one way. Each call needs its own [`Self::repair`].
     pub fn cut(&mut self, from: Side, to: Side, refuses: bool) {
         self.cuts = self.cuts.saturating_add(1);
         if let Some(row) = self.row(from, to) {
@@ -188,7 +188,7 @@ impl Paths {
         }
     }
 
-    /// Takes one cut back.
+    /// Undoes one call of [`Self::cut`].
     pub fn mend(&mut self, from: Side, to: Side, refuses: bool) {
         self.cuts = self.cuts.saturating_sub(1);
         if let Some(row) = self.row(from, to) {
@@ -201,7 +201,7 @@ impl Paths {
         }
     }
 
-    /// A machine falls asleep, or wakes.
+    /// Suspends or resumes a machine.
     pub fn sleep(&mut self, side: Side, asleep: bool) {
         let Some(count) = self.asleep.get_mut(side.0) else {
             return;
@@ -215,13 +215,14 @@ impl Paths {
         }
     }
 
-    /// Whether its machine sleeps.
+    /// Whether its machine is suspended.
     #[must_use]
     pub fn is_asleep(&self, side: Side) -> bool {
         self.asleep.get(side.0).is_some_and(|count| *count > 0)
     }
 
-    /// Makes links worse, one way, until `better` of the same number. Empty for everybody.
+    /// Degrades links one way, until [`Self::better`] is called with the same number. An empty list
+    /// means all sides.
     pub fn worse(&mut self, number: usize, from: Vec<Side>, to: Vec<Side>, quality: Quality) {
         self.bad.push(BadLink {
             number,
@@ -231,12 +232,12 @@ impl Paths {
         });
     }
 
-    /// Takes back what `worse` did under this number.
+    /// Undoes the calls of [`Self::worse`] with this number.
     pub fn better(&mut self, number: usize) {
         self.bad.retain(|bad| bad.number != number);
     }
 
-    /// How long a packet takes; a lost one is sent again.
+    /// The latency of a packet, including its retransmissions.
     pub fn latency(&mut self, from: Side, to: Side) -> Duration {
         let worse = !self.bad.is_empty();
         let Some(row) = self.row(from, to) else {
@@ -291,7 +292,7 @@ impl Paths {
         begins
     }
 
-    /// What becomes of a beat.
+    /// Draws what happens to a heartbeat.
     pub fn beat_fate(&mut self, from: Side, to: Side) -> BeatFate {
         if self.bad.is_empty() {
             return BeatFate::Once;
@@ -354,7 +355,8 @@ mod tests {
         assert!(paths.is_open(A, B));
     }
 
-    /// Seed 20190424: on three bad links at once a message was sent again for half a minute.
+    /// Seed 20190424: with three link faults at once, a message was retransmitted for half a
+    /// minute.
     #[test]
     fn no_packet_is_sent_again_for_longer_than_a_connection_lasts() {
         let mut paths = paths();

@@ -8,7 +8,7 @@ use doyen_core::splitmix::{SplitMix64, mix};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What random numbers are for. One more draw for one purpose moves no other purpose's numbers.
+/// The purpose of a stream. An extra draw for one purpose changes no other purpose's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// The ids of incarnations, context operations, jobs and clusters.
@@ -66,7 +66,7 @@ pub const PURPOSES: [Purpose; 10] = [
     Purpose::Fault,
 ];
 
-/// Where the streams of a run come from.
+/// The root seeds of a run's streams.
 #[derive(Clone, Debug)]
 pub struct Streams {
     roots: [u64; PURPOSES.len()],
@@ -110,7 +110,7 @@ impl Random {
         self.0.next()
     }
 
-    /// A number below `bound`; 0 when that is 0.
+    /// A number below `limit`, or 0 if that is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         // The high half of a 128-bit product: nearly even, without a division.
         let product = u128::from(self.next()) * u128::from(bound);
@@ -129,7 +129,7 @@ impl Random {
         Duration::from_nanos(self.below(nanos))
     }
 
-    /// True so many times of a thousand.
+    /// True with this probability per thousand.
     pub fn permille(&mut self, of_thousand: u32) -> bool {
         self.below(1_000) < u64::from(of_thousand)
     }

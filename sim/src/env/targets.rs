@@ -19,7 +19,7 @@ use doyen_core::store::key::Key;
 use std::collections::BTreeSet;
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    /// Who a target is now.
+    /// The side that a target names now.
     pub(crate) fn resolve(&self, target: &Target) -> Option<Side> {
         let node = match target {
             Target::Store => return Some(Side::STORE),
@@ -41,7 +41,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         node.map(Side::of)
     }
 
-    /// The nodes of these targets; who is nobody now is left out.
+    /// The nodes of these targets. A role that no node has now is skipped.
     pub(crate) fn nodes_of(&self, targets: &[Target]) -> Vec<NodeId> {
         let sides = targets.iter().filter_map(|target| self.resolve(target));
         let nodes: BTreeSet<NodeId> = sides.filter_map(Side::node).collect();

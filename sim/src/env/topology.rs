@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 /// The nodes that a topology is applied to.
 pub(crate) struct Network<'a> {
-    /// Who a target is now.
+    /// The side that a target names now.
     pub(crate) resolve: &'a dyn Fn(&Target) -> Option<Side>,
     pub(crate) paths: &'a Paths,
     pub(crate) servers: Vec<NodeId>,
@@ -30,7 +30,7 @@ impl Network<'_> {
                 let sides: Vec<_> = sides.iter().map(|one| self.sides_of(one)).collect();
                 for (index, one) in sides.iter().enumerate() {
                     for other in sides.iter().skip(index + 1) {
-                        // Whoever is on both sides, as the store may be, is cut off from none.
+                        // A member of both sides, as the store may be, is cut off from neither.
                         let only = |side: &[Side], not: &[Side]| -> Vec<Side> {
                             side.iter().filter(|x| !not.contains(x)).copied().collect()
                         };
@@ -71,7 +71,7 @@ impl Network<'_> {
         pairs
     }
 
-    /// Each server hears only a majority around itself in the ring.
+    /// Each server receives packets only from a majority around it in the ring.
     fn majorities_ring(&self) -> Vec<(Side, Side)> {
         let ring = &self.servers;
         let count = ring.len();
@@ -79,7 +79,8 @@ impl Network<'_> {
         let mut pairs = Vec::new();
         for (index, one) in ring.iter().enumerate() {
             for distance in 1..count {
-                // Next, before, second next, second before, and so on.
+                // Neighbours count in this order: next, previous, second next, second previous, and
+                // so on.
                 let ahead = distance * 2 - 1;
                 let behind = (count - distance) * 2;
                 let is_near = ahead.min(behind) <= others;

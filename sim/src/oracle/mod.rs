@@ -305,7 +305,7 @@ impl Oracles {
             .filter(move |oracle| !is_damaged || AFTER_DAMAGE.contains(&oracle.name()))
     }
 
-    /// Those that need only what clients asked and were told, and the runs of jobs.
+    /// Those that need only the requests and answers of clients, and the runs of jobs.
     pub(crate) fn of_client_history(&mut self) -> [&mut dyn Oracle; 3] {
         [
             &mut self.idempotency,

@@ -215,7 +215,9 @@ pub(crate) fn event(event: &ClusterEvent) -> String {
         ClusterEvent::StoreReachable { reachable: false } => "loses the store".to_owned(),
         ClusterEvent::SpareTaken { context, .. } => format!("hands out the spare {context}"),
         ClusterEvent::HostBroken { server, fault } => format!("avoids {server}, which {fault}"),
-        ClusterEvent::HostRecovered { server } => format!("finds the host of {server} well again"),
+        ClusterEvent::HostRecovered { server } => {
+            format!("considers the host of {server} healthy again")
+        }
         ClusterEvent::SpareMissed { context, .. } => format!("has no spare for context {context}"),
         ClusterEvent::AttemptEnded { why, .. } => {
             shorten(format!("learns that a driver's attempt ended: {why}"), 140)

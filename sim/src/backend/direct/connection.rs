@@ -7,7 +7,7 @@ use doyen_core::wire::{Beat, Message};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// Names a connection of a run.
+/// The index of a connection in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ConnId(pub(super) u32);
 
@@ -16,7 +16,7 @@ pub(super) struct ConnId(pub(super) u32);
 pub(super) enum Lane {
     /// Messages, both ways.
     Main,
-    /// Beats, from the dialler.
+    /// Heartbeats, from the dialler.
     Beat,
 }
 
@@ -25,7 +25,7 @@ pub(super) enum Lane {
 pub(super) enum Frame {
     /// On the main lane.
     Message(Message),
-    /// On the beat lane.
+    /// On the heartbeat lane.
     Beat(Beat),
 }
 
@@ -37,23 +37,23 @@ pub(super) const ACCEPTOR: usize = 1;
 /// One end of a connection.
 #[derive(Debug)]
 pub(super) struct End {
-    /// The life that this end belongs to.
+    /// The incarnation that this end belongs to.
     pub(super) pid: Pid,
-    /// As its handshake said.
+    /// Its identity in the handshake.
     pub(super) identity: Rc<Identity>,
     /// Its process holds it.
     pub(super) is_open: bool,
-    /// Its kernel does: false once it was given up, reset or closed there.
+    /// Its kernel holds it: false after a timeout, a reset or a close at this end.
     pub(super) is_alive: bool,
-    /// What it sent and did not arrive yet, in order.
+    /// The frames that it sent and that have not arrived yet, in order.
     pub(super) sent: VecDeque<Frame>,
-    /// When the last of it arrives: nothing overtakes on one connection.
+    /// When the last of them arrives. Frames on one connection keep their order.
     pub(super) arrives: Time,
-    /// When something last came from the other end.
+    /// When a packet last arrived from the other end.
     pub(super) heard: Time,
-    /// Since when something that it sent is not acknowledged.
+    /// Since when it has waited for an acknowledgement.
     pub(super) unacknowledged: Option<Time>,
-    /// What it sent does not get through now.
+    /// Its packets are being dropped.
     pub(super) is_blocked: bool,
 }
 
@@ -91,14 +91,14 @@ impl Conn {
     }
 }
 
-/// A connection as a process's table of links holds it.
+/// An entry in a process's table of links.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
-    /// Who is at the other end.
+    /// The process at the other end.
     pub(super) peer: Pid,
-    /// Which connection.
+    /// Its connection.
     pub(super) conn: ConnId,
-    /// Which end of it is this process's.
+    /// This process's end of that connection.
     pub(super) end: usize,
     /// Whether membership was proved.
     pub(super) proved: bool,

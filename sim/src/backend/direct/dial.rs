@@ -15,15 +15,15 @@ use std::time::Duration;
 
 const STORE_ID_RETRY: Duration = Duration::from_millis(100);
 const DYING_ATTEMPTS_MAX: u32 = 4;
-/// How long a refusal waits for the end of the peer's own connection to be seen.
+/// How long the report of a refusal waits for the peer's own connection to close.
 const ORDER_WAIT: Duration = Duration::from_millis(20);
-/// Packets until a connection is there: SYN, SYN+ACK.
+/// The packets that establish a connection: SYN, SYN+ACK.
 const CONNECT_PACKETS: u32 = 2;
-/// Packets from then on until the acceptor has a proof: two hellos, the proof.
+/// The further packets until the acceptor has a proof: two hellos, and the proof.
 const SHAKE_PACKETS: u32 = 3;
 
 impl<S: Sink> Simulation<S> {
-    /// Makes the set of dialled addresses of a lane this one.
+    /// Replaces the set of addresses that a lane dials.
     pub(super) fn set_dialled(&mut self, id: NodeId, lane: Lane, addresses: &BTreeSet<Address>) {
         let node = &self.nodes[id];
         let own = &node.identity.address;
@@ -72,7 +72,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// A process ends a connection of its own and is told so, if it was the last one to that peer.
+    /// A process ends one of its connections. Core is notified if it was the last one to that peer.
     fn end_own(&mut self, conn: ConnId, end: usize) {
         if self.executor.conns[conn].ends[end].is_alive {
             self.reset(conn, end);
@@ -115,7 +115,7 @@ impl<S: Sink> Simulation<S> {
         self.queue.plan(at, Event::Dial(attempt));
     }
 
-    /// The dialler of an attempt, unless it goes another way by now.
+    /// The dialler of an attempt, unless the attempt is outdated.
     fn dialler(&mut self, attempt: Attempt) -> Option<&mut Dialler> {
         if !self.is_living(attempt.from) {
             return None;
@@ -129,7 +129,7 @@ impl<S: Sink> Simulation<S> {
         })
     }
 
-    /// Keeps an event for a process that is stopped until it goes on; whether it does.
+    /// Defers an event if its process is paused, and returns whether it did.
     fn defer_if_paused(&mut self, pid: Pid, event: impl FnOnce() -> Event) -> bool {
         let held = self.is_living(pid) && self.nodes[pid.node].is_paused();
         if held {
@@ -177,7 +177,7 @@ impl<S: Sink> Simulation<S> {
             let event = Event::DialFailed(attempt, silent);
             (now.after(connect).after(HANDSHAKE_TIMEOUT), event)
         } else {
-            // From now on the time of the handshake counts.
+            // The handshake's timeout counts from here.
             attempt.began = now.after(connect);
             let event = Event::Shake(attempt, target.pid);
             (attempt.began.after(shake), event)
@@ -185,7 +185,7 @@ impl<S: Sink> Simulation<S> {
         self.queue.plan(at, event);
     }
 
-    /// The handshake is at the acceptor.
+    /// The handshake reaches the acceptor.
     pub(super) fn shake(&mut self, attempt: Attempt, acceptor: Pid) {
         let Some(dialler) = self.dialler(attempt) else {
             return;
@@ -209,7 +209,7 @@ impl<S: Sink> Simulation<S> {
             return self.queue.plan(back, Event::DialFailed(attempt, None));
         }
         if self.nodes[acceptor.node].is_paused() {
-            // Its kernel took the connection; nobody answers.
+            // Its kernel has accepted the connection, but the process does not respond.
             self.queue.plan(too_late, silent);
             let event = Event::Shake(attempt, acceptor);
             return self.nodes[acceptor.node].defer(event);
@@ -245,14 +245,14 @@ impl<S: Sink> Simulation<S> {
             End::new(attempt.from, dialler_is, now),
             End::new(acceptor, acceptor_is, now),
         ];
-        // What the acceptor says now comes behind its proof.
+        // The acceptor's frames arrive after its proof.
         ends[ACCEPTOR].arrives = back;
         let conn = self.executor.conns.add(Conn {
             lane: attempt.lane,
             proved,
             ends,
         });
-        // The acceptor has said all that it has to; whether it is heard in time is another matter.
+        // The acceptor has finished its part, but its proof may arrive after the timeout.
         let limit = attempt.began.after(HANDSHAKE_TIMEOUT).max(now);
         let over = Attempt {
             is_late: back >= limit,
@@ -265,7 +265,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// A new link: an older one of the same direction is ended and replaced without an event.
+    /// Adds a link. It silently replaces an older one of the same direction.
     fn enter_link(&mut self, conn: ConnId, end: usize) {
         let pid = self.executor.conns[conn].ends[end].pid;
         let peer = &self.executor.conns[conn].ends[1 - end];
@@ -309,7 +309,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// The handshake is over at the dialler.
+    /// The handshake completes at the dialler.
     pub(super) fn shaken(&mut self, attempt: Attempt, conn: ConnId) {
         if self.defer_if_paused(attempt.from, || Event::Shaken(attempt, conn)) {
             return;
@@ -396,7 +396,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// A connection that this process dialled is over.
+    /// A connection that this process dialled has ended.
     pub(super) fn link_ended(&mut self, pid: Pid, conn: ConnId) {
         let now = self.now;
         let node = &mut self.nodes[pid.node];
@@ -419,8 +419,8 @@ impl<S: Sink> Simulation<S> {
         self.begin(pid.node, index, pause);
     }
 
-    /// What a process says of itself has changed: all its connections are made anew, and those that
-    /// were there are told to be down.
+    /// Reconnects after a process's credentials or store id have changed. Its existing links are
+    /// reported as down.
     pub(super) fn reconnect_all(&mut self, id: NodeId) {
         let pid = self.nodes[id].pid;
         for number in 0..self.executor.conns.len() {

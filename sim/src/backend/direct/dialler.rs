@@ -1,5 +1,6 @@
-//! What keeps one address dialled, and the pauses that it makes (runtime/src/transport/dialler.rs). Drivers make
-//! the pauses of servers here; their own longer first pause is simulated by the madsim backend.
+//! The dialler of one address and its back-off, modelled on runtime/src/transport/dialler.rs.
+//! Drivers use the back-off of servers here; only the madsim backend simulates their longer first
+//! pause.
 
 use super::connection::{ConnId, Lane};
 use crate::trace::observation::NodeId;
@@ -11,12 +12,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const GOOD_AFTER: Duration = Duration::from_millis(100);
 
-/// What a dialler does now.
+/// The state of a dialler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// It waits until it has something to say that a peer could check.
+    /// It waits for the store's id or for credentials, which a peer could check.
     Parked,
-    /// An attempt is under way.
+    /// An attempt is in progress.
     Trying,
     /// A pause before the next attempt.
     Waiting,
@@ -27,12 +28,12 @@ pub(super) enum State {
 /// Keeps one address dialled.
 #[derive(Debug)]
 pub(super) struct Dialler {
-    /// For what.
+    /// The lane that it connects.
     pub(super) lane: Lane,
     pub(super) address: Address,
-    /// Where that is, if anybody ever listens there.
+    /// The node at that address, if there is one.
     pub(super) target: Option<NodeId>,
-    /// The how many-th attempt this is.
+    /// The number of the current attempt.
     pub(super) number: u32,
     pause: Duration,
     at_once: Option<Time>,
@@ -62,7 +63,7 @@ impl Dialler {
         pause
     }
 
-    /// After a connection that was made then broke now: whether to dial at once.
+    /// Whether to dial again at once, after a connection that was established at `made` has broken.
     pub(super) fn after_break(&mut self, made: Time, now: Time) -> bool {
         if now.since(made) >= GOOD_AFTER {
             self.pause = PAUSE_MIN;

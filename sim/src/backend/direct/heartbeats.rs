@@ -14,10 +14,10 @@ use doyen_core::time::Time;
 use doyen_core::wire::Beat;
 use std::time::Duration;
 
-/// A beat that core did not renew for so long is not repeated any more (S6).
+/// A heartbeat that core has not renewed for this long is no longer repeated (S6).
 const STALE_AFTER: Duration = Duration::from_millis(500);
 
-/// Whom to beat, and where that is.
+/// A recipient of heartbeats.
 #[derive(Debug)]
 struct Target {
     address: Address,
@@ -27,7 +27,7 @@ struct Target {
     next: Time,
 }
 
-/// What the thread knows.
+/// The state of the thread.
 #[derive(Debug, Default)]
 pub(super) struct Beats {
     beat: Option<Beat>,
@@ -36,7 +36,7 @@ pub(super) struct Beats {
     sequence: u64,
     targets: Vec<Target>,
     due: Option<Time>,
-    /// When the process began: the beats' grid.
+    /// When the process started. Heartbeats are due at multiples of their interval from then.
     began: Time,
 }
 
@@ -51,7 +51,7 @@ impl Beats {
 }
 
 impl<S: Sink> Simulation<S> {
-    /// Takes a plan, or renews the one there is.
+    /// Sets a new plan, or renews the current one.
     pub(super) fn set_beats(&mut self, id: NodeId, plan: BeatPlan) {
         let now = self.now;
         let node = &mut self.nodes[id];
@@ -90,7 +90,7 @@ impl<S: Sink> Simulation<S> {
         self.plan_beats(id);
     }
 
-    /// A connection for beats is there: the first one goes out at once.
+    /// A heartbeat connection is established. The first heartbeat is sent at once.
     pub(super) fn beats_connected(&mut self, id: NodeId, to: NodeId, conn: ConnId) {
         let now = self.now;
         let mut targets = self.nodes[id].runtime.beats.targets.iter_mut();
@@ -101,7 +101,7 @@ impl<S: Sink> Simulation<S> {
         self.plan_beats(id);
     }
 
-    /// A connection for beats is gone.
+    /// A heartbeat connection has ended.
     pub(super) fn beats_cut(&mut self, id: NodeId, conn: ConnId) {
         let mut targets = self.nodes[id].runtime.beats.targets.iter_mut();
         if let Some(target) = targets.find(|one| one.conn == Some(conn)) {
@@ -109,7 +109,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// Plans the next beat that is due, if it is not planned already.
+    /// Plans the next heartbeat, unless it is planned already.
     pub(super) fn plan_beats(&mut self, id: NodeId) {
         let now = self.now;
         let node = &mut self.nodes[id];
@@ -119,7 +119,7 @@ impl<S: Sink> Simulation<S> {
             .targets
             .iter()
             .filter(|one| one.conn.is_some());
-        // What was due while its process stood still is due now.
+        // A heartbeat that became due during a pause is due now.
         let next = targets.map(|one| one.next.max(now)).min();
         if let Some(next) = next
             && node.runtime.beats.due.is_none_or(|due| next < due)
@@ -130,7 +130,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// The thread wakes: whoever is due gets a beat.
+    /// The thread wakes up, and sends a heartbeat to each target that is due.
     pub(super) fn beats(&mut self, pid: Pid) {
         let now = self.now;
         let node = &mut self.nodes[pid.node];
@@ -184,7 +184,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// A beat reaches this life of a process out of order.
+    /// Delivers a heartbeat out of order to the current incarnation at a node.
     fn beat_late(&mut self, to: NodeId, by: Duration, beat: Beat) {
         if self.nodes[to].is_alive() {
             let event = EnvEvent::Input(self.nodes[to].pid, Box::new(Input::Beat(beat)));
@@ -193,7 +193,8 @@ impl<S: Sink> Simulation<S> {
     }
 }
 
-/// The next multiple of the interval since the beginning: targets of one interval share their wakes.
+/// The next multiple of the interval since `began`, so that targets with equal intervals share
+/// their wake-ups.
 fn next_on_grid(began: Time, now: Time, interval: Duration) -> Time {
     let age = Time::ZERO.after(now.since(began));
     let next = age.next(interval.max(Duration::from_millis(1)));

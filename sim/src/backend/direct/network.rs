@@ -13,10 +13,11 @@ use doyen_core::time::Time;
 use doyen_core::wire::Message;
 use std::time::Duration;
 
-/// Idle for five seconds, asked, and silent for two more, it ends (keep-alive).
+/// Keep-alive: a connection is probed after five idle seconds, and ends after two more without a
+/// response.
 const KEEPALIVE: Duration = Duration::from_secs(7);
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
-/// Frames that wait for a peer; one that is so far behind is disconnected.
+/// The max number of frames that wait for a peer. A peer that is further behind is disconnected.
 const FRAMES_MAX: usize = 512;
 /// How many old messages one `replay` fault delivers.
 const REPLAYED_MAX: usize = 8;
@@ -46,7 +47,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// Puts a frame on its way.
+    /// Sends a frame.
     pub(super) fn transmit(&mut self, id: ConnId, end: usize, frame: Frame) {
         let conn = &self.executor.conns[id];
         if !conn.ends[end].is_alive {
@@ -69,7 +70,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// The next frame that this end sent gets to the other end, or not.
+    /// The next frame that this end sent arrives at the other end, unless the path is blocked.
     pub(super) fn packet(&mut self, id: ConnId, end: usize) {
         let conn = &self.executor.conns[id];
         let from = side(conn, end);
@@ -92,7 +93,7 @@ impl<S: Sink> Simulation<S> {
         let back = self.paths.path(to, from);
         let conn = &mut self.executor.conns[id];
         if !conn.ends[1 - end].is_alive {
-            // Nobody holds the other end: a reset comes back, if it can.
+            // The other end is closed, so it responds with a reset if the path allows.
             conn.ends[end].sent.clear();
             if back == Path::Open {
                 self.learn_closed(id, end);
@@ -155,14 +156,14 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// The kernel of this end asked the other one for a sign of life.
+    /// The kernel at this end sends a keep-alive probe.
     pub(super) fn idle(&mut self, id: ConnId, end: usize) {
         let conn = &self.executor.conns[id];
         let sender = &conn.ends[end];
         if !sender.is_alive || self.paths.is_open(side(conn, 0), side(conn, 1)) {
             return;
         }
-        // What waits for an acknowledgement asks by itself, and has its own bound.
+        // Unacknowledged data serves as a probe, and has its own timeout.
         let asked = sender.unacknowledged.unwrap_or(sender.heard);
         let due = asked.after(KEEPALIVE);
         if self.now >= due {
@@ -172,8 +173,8 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// The kernel of this end ends the connection: its process learns it, the peer if a reset gets
-    /// through.
+    /// The kernel at this end aborts the connection. Its process learns of that, and so does the
+    /// peer if the reset gets through.
     pub(super) fn reset(&mut self, id: ConnId, end: usize) {
         if self.executor.conns[id].ends[end].is_alive {
             self.announce_end(id, end);
@@ -191,7 +192,7 @@ impl<S: Sink> Simulation<S> {
         sender.is_open = false;
     }
 
-    /// What closes or resets this end, behind what it sent; a cut swallows it.
+    /// Sends the FIN or reset of this end, after its frames. A partition drops it.
     fn announce_end(&mut self, id: ConnId, end: usize) {
         let conn = &self.executor.conns[id];
         let from = side(conn, end);
@@ -229,8 +230,8 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// A process is done with an end of a connection. `tells`: it tells core, as long as it is the
-    /// same life.
+    /// A process releases its end of a connection. With `reports`, core is notified if the
+    /// incarnation is still alive.
     pub(super) fn lose(&mut self, id: ConnId, end: usize, tells: bool) {
         let ending = &mut self.executor.conns[id].ends[end];
         if !std::mem::replace(&mut ending.is_open, false) {
@@ -260,12 +261,12 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// A process learns of a link, in the order of its table of links.
+    /// Reports a link event to a process, in the order of the changes to its table of links.
     pub(super) fn tell_link(&mut self, pid: Pid, event: LinkEvent) {
         self.handle_event(EnvEvent::Input(pid, Box::new(Input::Link(event))));
     }
 
-    /// Some paths were cut: whoever is cut off will be asked for a sign of life.
+    /// After a partition, plans a keep-alive probe for each affected connection.
     pub(super) fn probe_partitioned(&mut self) {
         let now = self.now;
         for number in 0..self.executor.conns.len() {
@@ -286,7 +287,7 @@ impl<S: Sink> Simulation<S> {
         }
     }
 
-    /// Some cuts were mended: what waited is sent again, as TCP's grown pauses have it.
+    /// After a repair, retransmits the waiting frames according to TCP's back-off.
     pub(super) fn retransmit_repaired(&mut self) {
         for number in 0..self.executor.conns.len() {
             let id = ConnId(number);
@@ -320,7 +321,8 @@ impl<S: Sink> Simulation<S> {
             sender.unacknowledged = None;
         }
         if !sender.is_alive && conn.ends[1 - end].is_alive {
-            // Its end was not heard through the cut: the next packet or question is reset.
+            // The partition dropped its FIN or reset, so the peer's next packet or probe gets a
+            // reset.
             let after = self.random_fault.micros(200_000, 5_000_000);
             self.queue
                 .plan(now.after(after), Event::Closed(id, 1 - end));
@@ -362,7 +364,8 @@ pub(super) fn side(conn: &super::connection::Conn, end: usize) -> Side {
     Side::of(conn.ends[end].pid.node)
 }
 
-/// When TCP sends again what was first sent at `since`: 0.2, 0.6, 1.4, 3.0, 6.2 s after that.
+/// When TCP retransmits a packet that was first sent at `since`: 0.2, 0.6, 1.4, 3.0 or 6.2 s after
+/// that.
 fn retransmission(since: Time, now: Time) -> Time {
     let mut pause = Duration::from_millis(200);
     let mut at = since.after(pause);

@@ -269,7 +269,7 @@ impl<S: Sink> Simulation<S> {
                 node.process.outputs.push_back(output);
             }
         }
-        // Now and then another thread is in the way.
+        // Sometimes another thread delays it.
         self.plan_carry_out(id, |random| match random.host.below(64) {
             0 => random.host.micros(100, 2_000),
             _ => random.host.micros(5, 60),

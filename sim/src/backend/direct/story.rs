@@ -17,18 +17,18 @@ use doyen_core::time::Time;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What happened, for tests and for people.
+/// An entry in the history of a story.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Happened {
-    /// A process said so.
+    /// A process emitted an event.
     Event(ClusterEvent),
     /// A process stopped.
     Stopped(StopReason),
-    /// A process wanted this done.
+    /// A process requested an effect.
     Effect(Effect),
 }
 
-/// What was seen, as far as stories need it.
+/// The observations that stories need.
 #[derive(Debug, Default)]
 struct History {
     addresses: BTreeMap<NodeId, Address>,
@@ -73,7 +73,7 @@ impl Sink for History {
             }
             Observation::Spins { node } => {
                 let address = self.addresses.get(node);
-                panic!("{address:?} is woken for nothing at {at}");
+                panic!("{address:?} is in a busy loop at {at}");
             }
             Observation::Panicked { node, message } => {
                 let address = self.addresses.get(node);
@@ -88,7 +88,8 @@ impl Sink for History {
     }
 }
 
-/// A world led by hand. Servers are named by their addresses; nobody starts them again.
+/// A simulation that a test drives. Servers are named by their addresses, and are not restarted
+/// automatically.
 pub struct Story {
     world: Simulation<History>,
     config: Config,
@@ -128,13 +129,13 @@ impl Story {
         }
     }
 
-    /// The time.
+    /// The simulated time.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.world.now
     }
 
-    /// The store, to look at.
+    /// The store's records.
     #[must_use]
     pub const fn store(&self) -> &StoreModel {
         &self.world.store.model
@@ -224,7 +225,7 @@ impl Story {
         }
     }
 
-    /// Heals every cut.
+    /// Repairs every partition.
     pub fn heal(&mut self) {
         for (from, to) in std::mem::take(&mut self.cuts) {
             self.world.paths.mend(from, to, false);
@@ -232,7 +233,7 @@ impl Story {
         self.world.paths_changed(PathChange::Repaired);
     }
 
-    /// Asks the process at an address to leave in order.
+    /// Asks the process at an address to leave gracefully.
     pub fn leave(&mut self, address: &Address) {
         self.inject(address, Input::Command(Command::Leave));
     }
@@ -240,13 +241,15 @@ impl Story {
     /// Gives a request to the process at an address.
     ///
     /// # Panics
-    /// Never lived anybody at that address.
+    /// If no process was ever started at that address.
     pub fn request(
         &mut self,
         address: &Address,
         command: impl FnOnce(RequestId) -> Command,
     ) -> RequestId {
-        let node = self.node(address).expect("somebody lived there");
+        let node = self
+            .node(address)
+            .expect("a process was started at that address");
         let pid = self.world.nodes[node].pid;
         self.world.clients.requests.push(ClientRequest {
             pid,
@@ -281,7 +284,7 @@ impl Story {
         self.world.view(self.node(address)?)
     }
 
-    /// Who lives at an address.
+    /// The identity of the live process at an address.
     #[must_use]
     pub fn identity(&self, address: &Address) -> Option<Identity> {
         let node = &self.world.nodes[self.node(address)?];
@@ -298,7 +301,7 @@ impl Story {
             .collect()
     }
 
-    /// What happened and what is, a line each: for the message of a test that fails.
+    /// The history and the current views, one per line, for the message of a failing test.
     #[must_use]
     pub fn story(&self) -> String {
         let happened = self.history().iter();
@@ -316,7 +319,7 @@ impl Story {
         self.world.advance(until);
     }
 
-    /// Lets time pass until a condition holds; `false` when it did not within the bound.
+    /// Lets time pass until a condition holds; `false` if it does not within `limit`.
     pub fn run_until(&mut self, bound: Duration, holds: impl Fn(&Self) -> bool) -> bool {
         let until = self.world.now.after(bound);
         loop {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, mpsc, oneshot};
 
-/// What a process tells the main task.
+/// A message from a process to the main task.
 pub(super) enum Note {
     /// The runtime has created an incarnation, at this time of the process's clock.
     Created(Box<ProcessSpec>, Time),

@@ -81,7 +81,7 @@ mod tests {
         let soon = stood.end + BEGUN_WITHIN_NANOS;
         assert_eq!(fate(stood.clone(), soon), Some(Why::Lost));
         assert_eq!(fate(stood, soon + 1), Some(Why::Forgotten));
-        // It was wanted in the turn in which its process was paused.
+        // It was decided in the turn in which its process was paused.
         assert_eq!(fate(0..20 * SECOND, soon), Some(Why::Lost));
     }
 }

@@ -11,7 +11,7 @@ use doyen_core::wire::Message;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// One thing that a process was told, or its beginning, and what it wanted then.
+/// One input of a process, or its start, and the outputs that followed.
 #[derive(Clone, Debug)]
 struct Step {
     clock: Time,
@@ -27,12 +27,12 @@ struct RecordedProcess {
     lost: Vec<Output>,
     /// What the runtime never began, though it had the time.
     forgotten: Vec<Output>,
-    /// Acts that nobody wanted.
+    /// The number of operations that were carried out without an output of core.
     unwanted: u64,
     ended: bool,
 }
 
-/// Everything that the processes of a run were told and wanted.
+/// All inputs and outputs of the processes of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
     processes: Vec<RecordedProcess>,
@@ -43,18 +43,19 @@ pub struct Recording {
 /// Why a recording does not conform.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
-    /// A bare core wants something else.
+    /// A bare core gives other outputs.
     #[error("{0}")]
     Differs(String),
-    /// Something was carried out twice, or neither carried out nor lost, or came from nowhere.
+    /// An output was carried out twice, was neither carried out nor lost, or did not come from
+    /// core.
     #[error("not accounted for: {0}")]
     Unaccounted(String),
 }
 
-/// What a recording showed.
+/// The totals of a conforming recording.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conformance {
-    /// Lives replayed.
+    /// Incarnations replayed.
     pub lives: u64,
     /// Inputs replayed.
     pub inputs: u64,
@@ -68,8 +69,7 @@ pub struct Conformance {
     pub messages: u64,
     /// Answers that clients got, each of them given once.
     pub answers: u64,
-    /// The longest time by which a wake came later than it was wanted; a process that stood still
-    /// is woken late.
+    /// The max delay of a timer. The timers of a paused process fire late.
     pub latest_wake: Duration,
 }
 
@@ -147,7 +147,7 @@ impl Recording {
         self.answered.push((request, answer.clone()));
     }
 
-    /// Replays every life into a bare core and accounts for everything.
+    /// Replays every incarnation into a bare core and accounts for everything.
     ///
     /// # Errors
     /// The first difference, in words.
@@ -185,7 +185,8 @@ impl Recording {
                 });
                 if taken.is_none() {
                     return Err(Mismatch::Unaccounted(format!(
-                        "{to} received from {from} what was not sent, or came twice: {message:?}"
+                        "{to} received a message from {from} that was not sent, or received it \
+                         twice: {message:?}"
                     )));
                 }
                 found.messages = found.messages.saturating_add(1);
@@ -213,14 +214,14 @@ impl Recording {
                 }
                 Some(given) => {
                     return Err(Mismatch::Unaccounted(format!(
-                        "{request:?}: core said {given:?}, heard {answer:?}"
+                        "{request:?}: core answered {given:?}, but the client got {answer:?}"
                     )));
                 }
-                // The host itself says 503 when its process stops.
+                // The host itself answers 503 when its process stops.
                 None if matches!(answer, Answer::NotReady { .. }) => {}
                 None => {
                     return Err(Mismatch::Unaccounted(format!(
-                        "{request:?} heard {answer:?}, which nobody gave"
+                        "{request:?} got the answer {answer:?}, which core never gave"
                     )));
                 }
             }
@@ -240,7 +241,7 @@ impl RecordedProcess {
                     let due = bare.poll_timeout().filter(|due| *due <= step.clock);
                     let due = due.ok_or_else(|| {
                         Mismatch::Differs(format!(
-                            "{who} was woken at {}, which it did not want",
+                            "{who} got a timeout at {}, though none was due",
                             step.clock
                         ))
                     })?;
@@ -250,12 +251,12 @@ impl RecordedProcess {
                 found.inputs = found.inputs.saturating_add(1);
             }
             let outputs: Vec<Output> = std::iter::from_fn(|| bare.poll_output()).collect();
-            // A process that died in the middle of its outputs wanted the first of them.
+            // A process that died in the middle of its outputs has emitted only the first of them.
             let died = self.ended && at == last && outputs.starts_with(&step.outputs);
             if outputs != step.outputs && !died {
                 return Err(Mismatch::Differs(format!(
-                    "{who}, step {at} at {}, told {:?}: a bare core wants {outputs:?}, \
-                     but under the runtime it wanted {:?}",
+                    "{who}, step {at} at {}, input {:?}: a bare core outputs {outputs:?}, but \
+                     under the runtime it output {:?}",
                     step.clock, step.input, step.outputs
                 )));
             }
@@ -270,14 +271,14 @@ impl RecordedProcess {
         let who = self.spec.identity();
         if self.unwanted > 0 {
             return Err(Mismatch::Unaccounted(format!(
-                "{who}: {} commits or effects were carried out that nobody wanted, or twice",
+                "{who}: {} commits or effects were carried out twice, or without an output of core",
                 self.unwanted
             )));
         }
         if let Some(first) = self.forgotten.first() {
             let count = self.forgotten.len();
             return Err(Mismatch::Unaccounted(format!(
-                "{who}: {count} acts were wanted and never begun: {first:?}"
+                "{who}: the runtime never began {count} operations, such as {first:?}"
             )));
         }
         let is_act = |output: &&Output| {
@@ -291,7 +292,7 @@ impl RecordedProcess {
         let done = self.carried_out.len().saturating_add(self.lost.len());
         if wanted != done {
             return Err(Mismatch::Unaccounted(format!(
-                "{who}: {wanted} acts were wanted, {done} carried out or lost"
+                "{who}: core requested {wanted} operations, but {done} were carried out or lost"
             )));
         }
         let count = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);

@@ -5,17 +5,18 @@ use doyen_core::identity::JobId;
 use doyen_core::output::Answer;
 use std::collections::BTreeMap;
 
-/// The ids that clients were told.
+/// The job ids that clients have received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownJobs {
-    /// Of jobs that are taken.
+    /// Jobs that were accepted.
     pub(crate) taken: BTreeMap<String, JobId>,
-    /// Of jobs that go on, taken or not: who waits no longer can still kill them.
+    /// Jobs that are in progress, accepted or not. A client that has stopped waiting can still kill
+    /// them.
     going_on: BTreeMap<String, JobId>,
 }
 
 impl KnownJobs {
-    /// The client that submitted the job of this name is answered.
+    /// Records the answer to the submission of the job with this name.
     pub(crate) fn told(&mut self, name: &str, answer: &Answer) {
         match answer {
             Answer::JobAccepted(job) | Answer::JobDone(job) => {
@@ -28,7 +29,7 @@ impl KnownJobs {
         }
     }
 
-    /// The job that a client reads or kills; `None` when it was told of none.
+    /// The job that a client reads or kills; `None` if it never received its id.
     pub(crate) fn asked_for(&self, what: &Request) -> Option<&JobId> {
         match what {
             Request::ReadJob { job } => self.taken.get(job),

@@ -45,16 +45,16 @@ pub(crate) struct ClientRequest {
     pub(crate) reads: Option<PendingRead>,
 }
 
-/// How far a read is, and what is read.
+/// What a read looks for, and its progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PendingRead {
-    /// A job, by its id: where is it?
+    /// A job, by its id.
     Job {
         /// Its id.
         id: JobId,
         /// Its context, once known.
         context: Option<ContextId>,
-        /// It is to be killed if it is not over.
+        /// The job is to be killed unless it has ended.
         kills: bool,
     },
     /// The context that was started last under a name.
@@ -76,7 +76,7 @@ pub(crate) enum PendingRead {
 pub(crate) struct Clients {
     pub(crate) requests: Vec<ClientRequest>,
     jobs: KnownJobs,
-    /// Contexts that a client was told are there, with their names.
+    /// The contexts whose creation was acknowledged, with their names.
     pub(crate) contexts: BTreeMap<ContextId, String>,
     /// Names of contexts by the request that creates them.
     creating: BTreeMap<RequestId, String>,
@@ -103,7 +103,7 @@ fn index(id: RequestId) -> Option<usize> {
     usize::try_from(id.0.checked_sub(1)?).ok()
 }
 
-/// A UUID of version 7: so many milliseconds since the Unix epoch, then random bits.
+/// A version 7 UUID: milliseconds since the Unix epoch, then random bits.
 fn uuid_v7(millis: u64, random: &mut Random) -> String {
     let high = (millis >> 16) & 0xffff_ffff;
     let low = millis & 0xffff;
@@ -115,9 +115,9 @@ fn uuid_v7(millis: u64, random: &mut Random) -> String {
     format!("{high:08x}-{low:04x}-7{a:03x}-{b:04x}-{c:012x}")
 }
 
-/// The context that a job of this id gets for itself (server/crates/service/src/jobs/submit.rs).
+/// The ad-hoc context for a job with this id, as in `server/crates/service/src/jobs/submit.rs`.
 fn own_context(job: &str, options: &RequestOptions) -> NewAdhoc {
-    // As fresh as the job's id, and another one.
+    // The context's id differs from the job's only in the last digit.
     let (rest, last) = job.split_at(job.len().saturating_sub(1));
     let other = if last == "0" { "1" } else { "0" };
     NewAdhoc {
@@ -135,8 +135,8 @@ fn name_of(context: &str, own: Option<&NewAdhoc>) -> String {
     )
 }
 
-/// The digests of a key of idempotency and of the request that it came with (C5). 128 bits of a
-/// plain hash are enough here: nobody attacks.
+/// The digests of an idempotency key and of its request (C5). A plain 128-bit hash is enough, since
+/// the simulation has no attacker.
 fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
     let digest = |text: &str| {
         let one = fnv(text);
@@ -149,8 +149,8 @@ fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
     }
 }
 
-/// The command for a request, as the REST interface hands it to core under this fresh id; `None` when the
-/// client begins with a read.
+/// The command that the REST layer gives to core for a request with this new id; `None` if the
+/// request begins with a read.
 pub(super) fn command(
     ask: &Ask,
     options: &RequestOptions,
@@ -337,7 +337,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         uuid_v7(millis, &mut self.random_ids)
     }
 
-    /// Opens a request, and shows that it was made.
+    /// Opens a request and reports it to the sink.
     pub(crate) fn open(
         &mut self,
         node: NodeId,
@@ -417,7 +417,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.request_ended(pid, request, answer);
     }
 
-    /// Every request that a process holds is answered; `None` when it is gone.
+    /// Answers every open request of a process; with `None` if the process has ended.
     pub(crate) fn answer_all(&mut self, id: NodeId, answer: Option<&Answer>) {
         let pid = self.nodes[id].pid;
         for number in 1..=self.clients.requests.len() as u64 {

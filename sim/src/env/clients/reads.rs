@@ -1,4 +1,5 @@
-//! Clients' reads: from the store, as `GET /jobs/<id>` and `GET /contexts/<name>` do them (rules B1 to B3).
+//! Client reads. They go to the store, as `GET /jobs/<id>` and `GET /contexts/<name>` do (rules B1
+//! to B3).
 
 use super::PendingRead;
 use crate::env::Env;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 enum Next {
     /// Another query.
     Read(Query),
-    /// This record is what was looked for; or there is none, and it would lie there.
+    /// The wanted record, or the key at which it is absent.
     Found(Key, Option<Arc<Stored>>),
 }
 
@@ -52,7 +53,7 @@ impl PendingRead {
         }
     }
 
-    /// Goes on from what was found.
+    /// The next step after this result.
     fn next(&mut self, layout: &Layout, found: &Snapshot) -> Next {
         let of = |key: &Key| found.records.get(key).cloned();
         match self {
@@ -147,7 +148,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// The store answered a read of a client, or did not.
+    /// Handles the outcome of a client's read of the store.
     pub(crate) fn client_read(&mut self, pid: Pid, request: RequestId, found: ReadOutcome) {
         let cluster = self.nodes[pid.node].process.cluster.clone();
         let layout = cluster.map(|cluster| self.layout(cluster));
@@ -210,7 +211,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn show_read(&mut self, pid: Pid, request: RequestId, key: &Key, stored: Option<Arc<Stored>>) {
         // A server that is not ready marks its answers as stale (F8).
         let fresh = X::is_ready(self, pid.node);
-        // A refused job is not shown (J3); a final one was not refused.
+        // A refused job is not shown (J3). A job in a terminal state was not refused.
         let shown = stored.filter(|stored| {
             let is_live = key.as_str().contains("/job/");
             let job = is_live.then(|| decode::<JobRecord>(key, "a job", stored));

@@ -41,7 +41,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         named.filter(|id| self.nodes[*id].is_alive()).collect()
     }
 
-    /// Whom a topology names: those alone, those on sides; not a bridge's middle.
+    /// The nodes that a topology isolates or puts on a side. A bridge's middle is not among them.
     fn named_by(&self, topology: &Topology) -> Vec<NodeId> {
         let named: Vec<Target> = match topology {
             Topology::Bridge(one, _, other) => one.iter().chain(other).cloned().collect(),

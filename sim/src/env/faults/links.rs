@@ -20,7 +20,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.report_connectivity();
     }
 
-    /// Tells the sink which links work now, and who reaches the store.
+    /// Reports to the sink which links work now, and which nodes reach the store.
     pub(super) fn report_connectivity(&mut self) {
         let ids = self.nodes.ids();
         let with_store: BTreeSet<NodeId> = ids.filter(|id| self.store_is_open(*id)).collect();
@@ -50,7 +50,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     ) {
         let senders = self.nodes_of(from);
         let receivers = self.nodes_of(to);
-        // A role that no node has means nobody, not everybody.
+        // A role that no node has selects no node, not all nodes.
         if (senders.is_empty() && !from.is_empty()) || (receivers.is_empty() && !to.is_empty()) {
             return;
         }

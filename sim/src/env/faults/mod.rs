@@ -24,7 +24,7 @@ use std::time::Duration;
 /// What is done when a fault ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Undo {
-    /// Repair the path from one side to the other; whether it refused packets.
+    /// Repairs the path from one side to the other. The flag says whether it refused packets.
     Repair(Side, Side, bool),
     Links,
     Resume(Pid),
@@ -413,7 +413,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// Starts a store fault for these targets; for all nodes if the list is empty.
     fn break_store_for(&mut self, number: usize, targets: &[Target], fault: StoreFault) {
         let nodes = self.active[number].nodes.clone();
-        // A role that no node has means nobody, not everybody.
+        // A role that no node has selects no node, not all nodes.
         if !nodes.is_empty() || targets.is_empty() {
             self.break_store(number, nodes, fault);
         }

@@ -57,7 +57,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         match manager.faults.remove(index) {
             (_, ManagerFault::Restart, _) => self.recover_master(),
-            // The master tells a worker that returns to kill what it has given up.
+            // When a worker returns, the master makes it kill everything that was declared lost.
             (_, fault, worker) if fault.loses_worker() => self.clear_worker(worker),
             _ => {}
         }

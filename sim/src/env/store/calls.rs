@@ -23,7 +23,7 @@ pub(crate) const READ_DEADLINE: Duration = Duration::from_secs(1);
 /// A request that waited longer in a socket is not retransmitted after a partition.
 const RESENT_WITHIN: Duration = Duration::from_secs(5);
 
-/// What becomes of a call that reached the store.
+/// What happens to a call that has reached the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// It is carried out, and answered.
@@ -32,7 +32,7 @@ enum Fate {
     Lost,
     /// It is carried out long after its sender timed out.
     Late,
-    /// It is lost, and its sender cannot tell.
+    /// It is lost without a response.
     Never,
 }
 
@@ -86,7 +86,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             .store_distance
             .one_way(self.now, &mut node.random.store);
         if matches!(what, Call::Commit(..)) {
-            // What is slow about a commit comes before it holds: events and answers come after.
+            // A commit's latency comes before it takes effect. Notifications and the response
+            // follow.
             way = way.saturating_add(self.store.commits(&mut node.random.store));
         }
         let call = StoreCall {
@@ -104,13 +105,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.deliver_at(at, call);
     }
 
-    /// A query that is not read at one moment: what is found first waits for the rest, the longer the
-    /// slower the store is.
+    /// Splits a query that is not read atomically. The slower the store, the later the rest is
+    /// read.
     fn tears(&mut self, call: &StoreCall) -> bool {
         let Call::Read(id, query) = &call.what else {
             return false;
         };
-        // What comes later than this is not waited for.
+        // The pause does not exceed the call's timeout.
         let left = call.sent.after(self.bound(call)).since(self.now);
         let slow = self.store.slow(call.pid.node).min(left);
         let random = &mut self.nodes[call.pid.node].random.store;
@@ -131,7 +132,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         true
     }
 
-    /// A call reaches the store, or does not.
+    /// Handles a call that arrives at the store, unless a fault stops it.
     pub(crate) fn store_receives(&mut self, call: StoreCall) {
         if call.sent < self.damage.restarted || self.is_held_back(&call) {
             return self.time_out(&call);
@@ -171,7 +172,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// Of the commits that lose their answer some are carried out late, and some never.
+    /// Of the commits that lose their response, some are carried out late and some never.
     fn fate(&mut self, call: &StoreCall) -> Fate {
         if !matches!(call.what, Call::Commit(..)) {
             return Fate::Told;
@@ -215,7 +216,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let at = self.store.arrives(self.now.after(delay), &mut last, random);
         let told = !lost && at <= bound && self.store_paths(id).1 == Path::Open;
         if told {
-            // Nobody waits behind an answer that never comes.
+            // A lost response does not delay later ones.
             self.nodes[id].answers_arrive = last;
         }
         let mut stamp = self.store.stamp(self.now);
@@ -335,8 +336,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// Some paths to the store are open again: sessions go on or are lost, what lay in sockets is
-    /// sent again.
+    /// Handles repaired paths to the store: sessions continue or are lost, and buffered commits are
+    /// retransmitted.
     pub(crate) fn resume_store_sessions(&mut self) {
         for id in self.nodes.ids() {
             if self.store_is_open(id) && self.nodes[id].process.watch.cut_since.is_some() {

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use super::random::Random;
 
-/// The store's clock at the world's start: 14 November 2023.
+/// The store's clock at the start of a run: 14 November 2023.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// Why a read failed, if its response did not arrive before the timeout.
@@ -87,9 +87,9 @@ pub(crate) struct StoreCall {
     pub(crate) by: Rc<Identity>,
     pub(crate) sent: Time,
     pub(crate) what: Call,
-    /// Its answer is lost on purpose.
+    /// Its response is lost on purpose.
     pub(crate) answer_lost: bool,
-    /// The store's clock leaps for it.
+    /// The store's clock jumps ahead for it.
     pub(crate) is_ahead: bool,
     /// Its sender has timed out already.
     pub(crate) is_late: bool,
@@ -152,8 +152,8 @@ pub(crate) enum StoreFault {
     EventsMerged(u32),
 }
 
-/// ZooKeeper reads one record after the other, and a commit may fall between: where this query is
-/// torn, if it is.
+/// Splits a query at random, if at all. ZooKeeper reads one record after another, so a commit may
+/// fall between the two parts.
 pub(crate) fn torn(
     profile: StoreProfile,
     query: &Query,
@@ -220,7 +220,7 @@ impl SimStore {
         }
     }
 
-    /// Carries out a transaction; also says what changed.
+    /// Carries out a transaction, and returns its outcome and the changed keys.
     pub(crate) fn commit(
         &mut self,
         transaction: &Transaction,
@@ -233,8 +233,8 @@ impl SimStore {
         (outcome, changed)
     }
 
-    /// Reads what the query names. Servers at rest ask for the same all the time: until something is
-    /// written they are answered with the same records.
+    /// Carries out a query. Idle servers repeat the same queries, so results are cached until the
+    /// next write.
     pub(crate) fn read(&mut self, query: &Query, stamp: Stamp) -> Snapshot {
         if !query.folders.is_empty() || !query.pages.is_empty() {
             return self.model.read(query, stamp);
@@ -257,14 +257,14 @@ impl SimStore {
         }
     }
 
-    /// Its time.
+    /// The time on its clock.
     #[must_use]
     pub fn stamp(&self, now: Time) -> Stamp {
         let millis = EPOCH_MS.saturating_add(now.as_millis());
         Stamp(millis.saturating_add_signed(self.offset_ms))
     }
 
-    /// Its clock jumps.
+    /// Steps its clock forward or back.
     pub fn step(&mut self, millis: i64) {
         self.offset_ms = self.offset_ms.saturating_add(millis);
     }
@@ -334,7 +334,7 @@ impl SimStore {
             .is_some_and(|rate| rate > 0 && random.permille(rate))
     }
 
-    /// How long a call takes to the store, and its answer back.
+    /// The latency of a call to the store, or of its response.
     pub(crate) fn way(&self, random: &mut Random) -> Duration {
         match self.profile {
             StoreProfile::Local => random.micros(60, 400),
@@ -342,8 +342,8 @@ impl SimStore {
         }
     }
 
-    /// When an answer arrives that is on its way from now on, after those before it at `last`. Each
-    /// call has a task of its own in its process, so now and then one is overtaken.
+    /// When a response that is sent now arrives. It usually follows the previous one, at `last`;
+    /// but each call has its own task in its process, so some are overtaken.
     pub(crate) fn arrives(&self, now: Time, last: &mut Time, random: &mut Random) -> Time {
         let at = now.after(self.way(random));
         if random.below(16) == 0 {

@@ -21,8 +21,8 @@ const SOCKET: Duration = Duration::from_secs(2);
 const HELD_MAX: usize = 256;
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    /// Watches: an event without data to everybody who heeds it, in the order of commits. Its delay is
-    /// drawn for the others too, so that later events come when they would have.
+    /// Notifies each process that watches one of these records, without data and in commit order. A
+    /// delay is drawn for the other processes too, so that the filter does not change later timing.
     pub(crate) fn notify_watchers(&mut self, changed: BTreeSet<Key>) {
         let changed = Rc::new(changed);
         for id in self.nodes.ids() {
@@ -66,7 +66,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// Events reach a watcher.
+    /// Delivers notifications to a watcher.
     pub(crate) fn changes(&mut self, pid: Pid, keys: &BTreeSet<Key>) {
         let node = &mut self.nodes[pid.node];
         if !node.process.watch.is_set {
@@ -124,7 +124,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.queue.push(self.now.after(pause), Event::Watch(pid));
     }
 
-    /// A process reaches the store again: its session goes on, or is lost.
+    /// A process reaches the store again. Its session continues, or is lost.
     pub(crate) fn resume_watch(&mut self, id: NodeId) {
         let session = match self.store.profile {
             StoreProfile::Local => SOCKET,

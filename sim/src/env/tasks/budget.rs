@@ -13,7 +13,7 @@ use doyen_core::store::transaction::Change;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How often another server looks whether it has become the holder.
+/// How often a server that is not the holder checks whether it has become the holder.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]

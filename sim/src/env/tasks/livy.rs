@@ -29,7 +29,7 @@ pub(in crate::env) fn is_of_livy(transaction: &Transaction) -> bool {
     transaction.id.0.starts_with(TRANSACTION_PREFIX)
 }
 
-/// What clients were told, by their own names. They ask only about these.
+/// The objects that clients have learned of, by their own names. They ask only about these.
 #[derive(Debug, Default)]
 pub(crate) struct LivyClients {
     objects: BTreeMap<String, ObjectRecord>,
@@ -115,7 +115,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    /// Handles a request of Livy's API. A server that cannot take it refuses it unseen.
+    /// Handles a request of Livy's API. A server that cannot take it refuses it without an
+    /// observation.
     pub(in crate::env) fn request_of_livy(
         &mut self,
         node: NodeId,

@@ -1,7 +1,7 @@
 //! Runs core's background tasks beside a process, as the server's own runner does.
 //!
-//! A task lives, pauses and dies with its process, and reaches the store as that does. Tasks run only
-//! in schedules that need them.
+//! A task starts, pauses and ends with its process, and shares its access to the store. Tasks run
+//! only in schedules that need them.
 
 mod applications;
 mod budget;

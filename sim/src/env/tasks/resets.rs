@@ -62,7 +62,7 @@ impl SystemResponse for ResetResponse {
 }
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    /// Handles a reset. A server that cannot list the contexts refuses it unseen.
+    /// Handles a reset. A server that cannot list the contexts refuses it without an observation.
     pub(in crate::env) fn request_reset(&mut self, node: NodeId, user: String, background: bool) {
         let pid = self.nodes[node].pid;
         let is_running = self.nodes[node].is_alive() && !self.nodes[node].is_paused();

@@ -19,7 +19,7 @@ use doyen_core::store::transaction::{Transaction, TransactionId};
 use doyen_core::time::Time;
 use std::time::Duration;
 
-/// What an hour is to a simulated sweep: no request that uses an object is meant to last so long.
+/// Stands for the hour of a real sweep. No request that uses an object should last this long.
 pub(crate) const SEARCH_AGAIN_AFTER: Duration = Duration::from_secs(3);
 /// The pause between two folders of reports.
 const SHARD_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 //!
 //! A successor keeps the members' order of age, and either adds or removes members, not both.
 //!
-//! Assumes nothing, except that a downed server exits within [`BOUND`] only while it runs and
+//! Assumes nothing, except that a downed server exits within [`EXIT_LIMIT`] only while it runs and
 //! reaches the store. Rules F2, R1, R5, R6.
 
 use crate::oracle::singleton::single_effective_singleton::{Authority, authority};

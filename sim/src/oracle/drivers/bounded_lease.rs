@@ -1,8 +1,9 @@
-//! `bounded_lease`: a driver never lets its engine run for longer than one lease after it *sent* its
-//! last committed write of `life`. The holder cannot have seen that write any earlier, so the lease
-//! ends before the holder's count does, however late the response comes.
+//! `bounded_lease`: a driver never lets its engine run for longer than one lease after it *sent*
+//! its last committed write of its status. The holder cannot have seen that write any earlier, so
+//! the lease ends before the holder's count does, however late the response comes.
 //!
-//! A spare's first lease counts from when it learns of its owner, before any write with a lease (P3).
+//! A spare's first lease counts from when it learns of its owner, before any write with a lease
+//! (P3).
 //!
 //! Times are by the driver's clock. Assumes nothing. Rule E7.
 
@@ -23,7 +24,7 @@ const NAME: &str = "bounded_lease";
 /// The oracle `bounded_lease`.
 #[derive(Debug, Default)]
 pub(crate) struct BoundedLease {
-    /// When each write of `life` was sent.
+    /// When each write of its status was sent.
     sent: BTreeMap<TransactionId, Time>,
     /// The end of each driver's lease, as its committed writes allow it.
     expiries: BTreeMap<Incarnation, Time>,

@@ -4,8 +4,8 @@
 //! | --- | --- |
 //! | a host is reported as broken only after a failure or report of its own, or for a late driver | nothing |
 //! | a start tries a limited number of hosts | nothing |
-//! | no start or ad-hoc job fails by its host while a well one is left to try | only hosts have failed |
-//! | no driver is placed on a host that has just begun to fail or reports a fault, while a well one is there | the same |
+//! | no start or ad-hoc job fails because of its host while a healthy one is left to try | only hosts have failed |
+//! | no driver is placed on a host that has just begun to fail or reports a fault, while a healthy one exists | the same |
 //!
 //! The last two are about the placements `spread` and `pack`. Rule E10.
 
@@ -129,7 +129,8 @@ impl BrokenHostsAvoided {
                         || facts.drains.broken.had(server, at, Duration::MAX)
                         || self.failed.contains_key(server),
                     "blamed",
-                    "the holder says that {server} {fault}, though nothing has failed by its host"
+                    "the holder reports that {server} {fault}, though nothing has failed because \
+                     of its host"
                 );
             }
             _ => {}
@@ -172,7 +173,8 @@ impl BrokenHostsAvoided {
             at,
             !(ends && by_host && may_move) || tries == TRIES_MAX,
             "not moved",
-            "context {id} has failed by the host of {server}, beside a well one"
+            "context {id} failed because of the host of {server}, though a healthy host was \
+             available"
         );
         let is_launch = matches!(kind, Some(IntentKind::Launch { .. }))
             && old.is_none_or(|old| old.intent != context.intent);
@@ -185,7 +187,8 @@ impl BrokenHostsAvoided {
             at,
             !(is_launch && is_avoided) || self.excused.contains(server),
             "attracted",
-            "context {id} was placed on {server}, whose host has just failed, beside a well one"
+            "context {id} was placed on {server}, whose host has just failed, though a healthy \
+             host was available"
         );
         let reported = facts.drains.broken.since(server);
         ensure!(
@@ -193,7 +196,8 @@ impl BrokenHostsAvoided {
             at,
             !is_launch || reported.is_none_or(|since| at.since(since) <= KNOWN_AFTER),
             "report ignored",
-            "context {id} was placed on {server}, which reports a broken host, beside a well one"
+            "context {id} was placed on {server}, which reports a broken host, though a healthy \
+             host was available"
         );
         Ok(())
     }

@@ -8,7 +8,7 @@
 //! | a move interrupts no job before its deadline | no fault so far |
 //! | it kills only a driver that has written its status since the deadline | nothing |
 //! | a move names the drain as its cause, and does not count as a consecutive restart | nothing |
-//! | in the end the holder has confirmed the drains, and their spares and movable contexts are gone | the faults end; another server is well |
+//! | in the end the holder has confirmed the drains, and their spares and movable contexts are gone | the faults end; another server is healthy |
 //! | in the end no server reports a broken host | the faults end |
 //!
 //! Rule E20.
@@ -250,7 +250,7 @@ impl DrainedServers {
                 || !facts.faults.iter().all(is_of_host)
                 || !self.has_no_target(new, facts),
             "no target",
-            "context {} was asked to move, though no well host can take it",
+            "context {} was asked to move, though no healthy host can take it",
             new.id
         );
         Ok(())

@@ -179,7 +179,7 @@ impl Reachability {
         }
     }
 
-    /// One failed operation is no outage: an outage counts from `vacant-after`.
+    /// One failed operation is no outage: an outage counts from `store-unreachable-after`.
     fn is_lost(&self, clock: Time, facts: &Facts) -> bool {
         let holder = self.holder.as_ref();
         let long = facts.times.store_unreachable_after().saturating_mul(2);

@@ -30,7 +30,7 @@ pub(crate) struct EngineContract {
     engines: BTreeMap<NodeId, Engine>,
 }
 
-/// An engine, as its driver was told.
+/// An engine, as reported to its driver.
 #[derive(Debug, Default)]
 struct Engine {
     state: State,

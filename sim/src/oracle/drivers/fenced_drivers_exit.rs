@@ -2,7 +2,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a driver that lost its context, or started too late, exits within [`BOUND`] (W1, E2, E4) | it runs and reaches the store |
+//! | a driver that lost its context, or started too late, exits within [`EXIT_LIMIT`] (W1, E2, E4) | it runs and reaches the store |
 //! | an engine ends within [`KEEPER`] of its driver (E4) | no launcher fault, no pause |
 
 use crate::oracle::support::facts::Facts;

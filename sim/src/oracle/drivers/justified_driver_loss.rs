@@ -2,10 +2,10 @@
 //!
 //! | reason | assumes |
 //! | --- | --- |
-//! | the driver recorded in `life` that it ended | nothing |
+//! | the driver recorded in its status that it ended | nothing |
 //! | its processes were verified dead (E3, E6) | nothing |
-//! | no member known to the holder heard from it for `driver-lost-after` (E8) | accurate clocks |
-//! | instead, if it holds a lease: `life` did not change for the lease and its margin (E7) | accurate clocks |
+//! | no member known to the holder got a heartbeat from it for `driver-lost-after` (E8) | accurate clocks |
+//! | instead, if it holds a lease: its status did not change for the lease and its margin (E7) | accurate clocks |
 //! | its context is deleted by force (E13) | nothing |
 //! | no driver took the context: the launch failed, a stop came, or `driver-take` passed | accurate clocks |
 //!
@@ -50,7 +50,7 @@ pub(crate) struct JustifiedDriverLoss {
     refused: BTreeSet<(NodeId, ContextId, IntentNumber)>,
     /// The roster that each server last reported.
     rosters: BTreeMap<Incarnation, Vec<Identity>>,
-    /// When each server last heard from a driver, directly or through a member.
+    /// When each server last got a driver's heartbeat, directly or through a member.
     heard: BTreeMap<(NodeId, Incarnation), Time>,
     /// How long the driver had been silent when a transaction that may end its attempt was sent. A
     /// heartbeat between sending and commit comes too late.
@@ -204,7 +204,7 @@ impl JustifiedDriverLoss {
         }
     }
 
-    /// How long neither this server nor the store has heard from a driver.
+    /// How long neither this server nor the store has had a heartbeat from a driver.
     fn silence(
         &self,
         at: Time,

@@ -211,8 +211,8 @@ impl NoStaleEffect {
             at,
             given_up || !facts.true_times() || told.is_some_and(|told| told >= wait),
             "kill too soon",
-            "{} killed the driver of context {context} before it had had its time to stop (asked \
-             to stop: {})",
+            "{} killed the driver of context {context} before context-stop had passed (asked to \
+             stop: {})",
             process.name,
             ago(told)
         );

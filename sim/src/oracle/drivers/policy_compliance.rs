@@ -171,7 +171,7 @@ impl PolicyCompliance {
             at,
             !(has_run && fails) || declined || is_spent,
             "not restarted",
-            "context {id} failed for good after {count} restarts, though its policy allows more"
+            "context {id} failed permanently after {count} restarts, though its policy allows more"
         );
         Ok(())
     }
@@ -216,7 +216,7 @@ impl PolicyCompliance {
     }
 }
 
-/// Whether an attempt may have seemed stable for long enough to start the count anew.
+/// Whether an attempt may have seemed stable for long enough to reset the count.
 fn may_reset(policy: &RestartPolicy, facts: &Facts) -> bool {
     let jumps = |fault: &FaultKind| {
         fault.is(Tag::StoreClock) || matches!(fault, FaultKind::ClockStep { .. })
@@ -240,7 +240,7 @@ fn leaves_broken_host(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -
 }
 
 /// E20: the attempt followed a request to move, or ended after its deadline; or it is a start after
-/// such a move that has failed by its host.
+/// such a move that has failed because of its host.
 fn is_moved_by_drain(old: &ContextRecord, new: &ContextRecord, facts: &Facts) -> bool {
     let is_next = new.attempt() == old.attempt() + 1 && new.has_just_moved();
     let Some((before, after)) = old.last_move().zip(new.last_move()).filter(|_| is_next) else {
@@ -287,7 +287,7 @@ fn job_ended(at: Time, job: &JobRecord, facts: &Facts) -> CheckResult {
         at,
         !is_own || is_interrupted || job.kill || attempt > policy.max_restarts,
         "application not restarted",
-        "job {} failed for good, though its policy allows more restarts",
+        "job {} failed permanently, though its policy allows more restarts",
         job.id
     );
     Ok(())

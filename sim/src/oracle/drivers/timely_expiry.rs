@@ -1,5 +1,5 @@
-//! `timely_expiry`: a context ends at its `doyen.idle-timeout` or `doyen.max-age`, neither before nor
-//! much later.
+//! `timely_expiry`: a context ends at its `doyen.idle-timeout` or `doyen.max-age`, neither before
+//! nor much later.
 //!
 //! | check | assumes |
 //! | --- | --- |
@@ -7,7 +7,7 @@
 //! | or after a second without a job, if the context is older than its maximum age | for the age: no clock or store fault so far |
 //! | an idle context's engine is stopped within [`SLACK`] of a limit | its driver ran and reached the store since [`RECOVERY`] before it became idle |
 //!
-//! Ad-hoc contexts are left out. Rule E11.
+//! Ad-hoc contexts are not checked. Rule E11.
 
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Change;

@@ -99,7 +99,7 @@ impl Oracle for NoSpuriousErrors {
     }
 }
 
-/// The schedule's pool has caused that, and the operator must be told (P7).
+/// The schedule's pool has caused that warning, and the operator needs it (P7).
 fn names_refusing_spare(text: &str, facts: &Facts) -> bool {
     facts.records.contexts.values().any(|stored| {
         let error = stored.value.error.as_ref();

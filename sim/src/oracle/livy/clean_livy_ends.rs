@@ -1,4 +1,5 @@
-//! `clean_livy_ends`: nothing runs on for a batch or session that is gone, and none goes too early or stays for ever.
+//! `clean_livy_ends`: nothing keeps running for a batch or session that is gone, and none goes too
+//! early or stays for ever.
 //!
 //! | check | assumes |
 //! | --- | --- |

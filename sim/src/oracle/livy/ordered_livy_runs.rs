@@ -38,7 +38,7 @@ pub(crate) struct OrderedLivyRuns {
     started: BTreeSet<JobId>,
     /// The job of each statement, by its client's names of session and statement.
     posted: BTreeMap<(String, String), JobId>,
-    /// Statements that a client asked to cancel, and those that it was told are cancelled.
+    /// Statements that a client asked to cancel, and those whose cancellation was acknowledged.
     cancelling: BTreeSet<JobId>,
     cancelled: BTreeSet<JobId>,
     deleting: BTreeSet<ObjectId>,

@@ -1,4 +1,4 @@
-//! `truthful_livy_states`: what a client is told of a batch, a session or a statement was true at
+//! `truthful_livy_states`: the reported state of a batch, a session or a statement was true at
 //! some time during its request.
 //!
 //! | check | assumes |
@@ -59,7 +59,7 @@ impl Oracle for TruthfulLivyStates {
                 at,
                 !(is_session && has_failed && has_its_driver(object, facts)),
                 "failure",
-                "{} failed, though its driver runs on",
+                "{} failed, though its driver is still running",
                 object.id
             );
         }

@@ -1,8 +1,8 @@
 //! `goodput_recovery`: after any fault, goodput returns while the load goes on.
 //!
 //! It has three seconds after a fault of the store. After other faults, membership must converge
-//! first. Assumes that a server is running: one that left or crashed may stay away until the heal.
-//! Rules A5 to A7.
+//! first. Assumes that a server is running: one that left or crashed may stay down until the faults
+//! end. Rules A5 to A7.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;

@@ -65,7 +65,8 @@ impl Oracle for HarmlessDistance {
             LoadOutcome::Served | LoadOutcome::Failed => return Ok(()),
         };
         let what = format!(
-            "a request of {} was {check} after {:.3?}, though the store has room and is at most {:?} away",
+            "a request of {} was {check} after {:.3?}, though the store has spare capacity and a \
+             round trip of at most {:?}",
             load.user,
             at.since(sent),
             history.round_trip

@@ -3,8 +3,8 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a reachable member sent a new heartbeat within `detection` (R3) | no clock fault, no pause |
-//! | an unreachable member was silent for `detection`, or is proved dead (R3, S4) | nothing |
+//! | a reachable member sent a new heartbeat within `unreachable-after` (R3) | no clock fault, no pause |
+//! | an unreachable member was silent for `unreachable-after`, or is proved dead (R3, S4) | nothing |
 //! | silence during the observer's own pause does not count (S5) | no clock fault |
 //! | a member is reachable again only after a new heartbeat (R3) | no clock fault |
 //!

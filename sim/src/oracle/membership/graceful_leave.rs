@@ -1,4 +1,4 @@
-//! `graceful_leave`: a server that is asked to leave exits within `leave-bound`, whatever the
+//! `graceful_leave`: a server that is asked to leave exits within `shutdown-timeout`, whatever the
 //! others do. It first hands the singleton over, if a member can take it, and gets removed from the
 //! roster. Meanwhile it reports itself as leaving and not ready.
 //!

@@ -2,8 +2,8 @@
 //! server is connected with, and only as the successor of the generation that it named. Otherwise
 //! one bad link would down two servers in turn, forever.
 //!
-//! Assumes equal `detection`, and that all pairs exchange heartbeats. The check uses what the
-//! admitting server had received, so faults do not matter. Rules F2, R3.
+//! Assumes equal `unreachable-after`, and that all pairs exchange heartbeats. The check uses what
+//! the admitting server had received, so faults do not matter. Rules F2, R3.
 
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::kinds;
@@ -117,7 +117,7 @@ impl Oracle for JoinSafety {
 }
 
 impl Heartbeat {
-    /// Whether the receiver may believe that the sender reaches `one`.
+    /// Whether the receiver may believe that the sender reaches `member`.
     fn may_hear(&self, one: &Identity) -> bool {
         let overtaken = self.overtaken.as_ref();
         self.hears.contains(one) || overtaken.is_some_and(|hears| hears.contains(one))

@@ -294,7 +294,7 @@ impl JustifiedExit {
                 at,
                 late || facts.leaves(me),
                 "gave up",
-                "{} gave up after {waited:.3?} on a context that it could still take: {what}",
+                "{} stopped after {waited:.3?}, though it could still take its context: {what}",
                 process.name
             );
             return Ok(());
@@ -445,7 +445,7 @@ mod tests {
             );
             let found = history.verdict().err().map(|found| found.fingerprint);
             let rule = (!slept).then(|| "justified_exit/gave up".to_owned());
-            assert_eq!(found, rule, "slept: {slept}");
+            assert_eq!(found, rule, "paused: {slept}");
         }
     }
 
@@ -491,7 +491,7 @@ mod tests {
             history.input(101, &heard(1));
             history.wait(30_000).input(101, &Input::Timeout);
             stops(&mut history, 101, fenced());
-            assert_eq!(history.verdict().is_ok(), good, "told: {told}");
+            assert_eq!(history.verdict().is_ok(), good, "answered: {told}");
         }
         // A duplicate acknowledgement is no news.
         for (sequence, good) in [(2, true), (3, false)] {
@@ -499,7 +499,7 @@ mod tests {
             history.input(101, &heard(2));
             history.wait(240_000).input(101, &heard(sequence));
             stops(&mut history, 101, fenced());
-            assert_eq!(history.verdict().is_ok(), good, "beat {sequence}");
+            assert_eq!(history.verdict().is_ok(), good, "heartbeat {sequence}");
         }
         let mut history = owned();
         stops(&mut history, 101, StopReason::DriverDone);

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a driver stores that its engine is ready or has ended (E8) | it runs and reaches the store; no clock fault |
 //! | a server without the store is not ready while another member has it (F8, S7) | no other fault on either; it knows the roster |
-//! | a server without the store for `detection` stops accepting joiners (F1) | it runs; no clock fault |
+//! | a server without the store for `unreachable-after` stops accepting joiners (F1) | it runs; no clock fault |
 
 use crate::oracle::support::envelope::Disruption;
 use crate::oracle::support::facts::{Facts, Process};
@@ -97,7 +97,7 @@ impl Oracle for StatusReporting {
     }
 }
 
-/// Whether a driver has stored its engine's state in `life`, or need not because the context is
+/// Whether a driver has stored its engine's state in its status, or need not because the context is
 /// stopping or has another owner.
 fn has_said(node: NodeId, engine: Engine, facts: &Facts) -> bool {
     let records = &facts.records;

@@ -1,10 +1,10 @@
-//! `configured_contexts`: after a server's start, and after each reset that a client waits for there,
-//! every context of that server's configuration is created unless it exists (C11).
+//! `configured_contexts`: after a server's start, and after each reset that a client waits for
+//! there, every context of that server's configuration is created unless it exists (C11).
 //!
 //! | check | assumes |
 //! | --- | --- |
 //! | the server stops asking only when a context of that name has existed since, or with the error of a limit | nothing |
-//! | it gets that far | the server lives; the faults end; some server is a seed node |
+//! | it gets that far | the server stays alive; the faults end; some server is a seed node |
 //!
 //! The context need not run: it may fail, or be deleted at once.
 

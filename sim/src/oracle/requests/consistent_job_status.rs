@@ -1,4 +1,4 @@
-//! `consistent_job_status`: what clients are told about a job fits together, at any server.
+//! `consistent_job_status`: the answers about a job are consistent, at any server.
 //!
 //! | check | assumes |
 //! | --- | --- |
@@ -8,7 +8,7 @@
 //! | a finished job has run, and no job has run more often than its `attempt` says | for `attempt`, the job has not expired |
 //! | at most one job runs for an idempotency key | the key has not expired |
 //!
-//! It needs only what clients asked and were told, and the runs of jobs. Rules B2, C5, J2, J6.
+//! It needs only the requests and answers of clients, and the runs of jobs. Rules B2, C5, J2, J6.
 
 use crate::backend::Ran;
 use crate::oracle::support::facts::Facts;
@@ -33,9 +33,9 @@ const NAME: &str = "consistent_job_status";
 pub(crate) struct ConsistentJobStatus {
     /// When each open request was sent, and the job that it reads.
     requests: BTreeMap<RequestId, (Time, Option<JobId>)>,
-    /// When a client was first told of each job.
+    /// When each job was first reported to a client.
     acknowledged: BTreeMap<JobId, Time>,
-    /// The first terminal state that a client was told, and when.
+    /// The first terminal state that was reported to a client, and when.
     ends: BTreeMap<JobId, (Time, JobRecord)>,
     runs: BTreeMap<JobId, u32>,
     /// The job ids of the submissions with each idempotency key.
@@ -132,7 +132,7 @@ impl ConsistentJobStatus {
             return Ok(());
         }
         if let Some((since, end)) = self.ends.get(id) {
-            // Of a job that has expired before its key, a server tells only the state (rule C5).
+            // Of a job that has expired before its key, a server reports only the state (rule C5).
             let has_same_outcome = job.error == end.error
                 && (job.result == end.result || is_moved(job, end) || is_moved(end, job));
             let is_same = *state == end.state && (has_same_outcome || job.is_expired());
@@ -141,11 +141,11 @@ impl ConsistentJobStatus {
                 at,
                 is_same || (!state.is_final() && sent <= *since),
                 "changed",
-                "a client was told at {since} that job {id} had ended as {:?}, and now {}",
+                "at {since} job {id} was reported as {:?}, and now with {}",
                 end.state,
                 match *state == end.state {
                     true => "another result or error".to_owned(),
-                    false => format!("that it is {state:?}"),
+                    false => format!("the state {state:?}"),
                 }
             );
         } else if state.is_final() {
@@ -155,14 +155,14 @@ impl ConsistentJobStatus {
                 at,
                 runs > 0 || *state != JobState::Finished,
                 "never ran",
-                "a client was told that job {id} has finished, but its code never ran"
+                "job {id} was reported as finished, but its code never ran"
             );
             ensure!(
                 NAME,
                 at,
                 job.is_expired() || runs <= job.attempt().unwrap_or(1),
                 "attempts",
-                "job {id} ran {runs} times, but its client was told of {} attempts",
+                "job {id} ran {runs} times, but {} attempts were reported to its client",
                 job.attempt().unwrap_or(1)
             );
             self.ends.insert(id.clone(), (at, job.clone()));
@@ -180,7 +180,7 @@ impl ConsistentJobStatus {
             at,
             acknowledged.is_none_or(|since| sent <= *since) || facts.expired.contains(&job),
             "not found",
-            "job {job} was not found, though a client had been told of it before"
+            "job {job} was not found, though it had been reported to a client before"
         );
         Ok(())
     }

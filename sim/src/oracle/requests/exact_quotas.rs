@@ -45,7 +45,7 @@ pub(crate) struct ExactQuotas {
 struct OpenRequest {
     began: Time,
     key: Option<String>,
-    /// The most that was claimed since then.
+    /// The highest use that was claimed since then.
     peak: Use,
 }
 

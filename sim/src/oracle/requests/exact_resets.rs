@@ -1,11 +1,11 @@
-//! `exact_resets`: a reset stops the contexts of its caller and no others, and names each one that it
-//! could not stop (C10).
+//! `exact_resets`: a reset stops the contexts of its caller and no others, and names each one that
+//! it could not stop (C10).
 //!
 //! | check | assumes |
 //! | --- | --- |
 //! | a context is reset only if the caller owned it when the reset began, or is an administrator; a spare never is | nothing |
 //! | when the reset ends, each such context has ended or is named | nothing |
-//! | the reset ends | its server lives; the faults end |
+//! | the reset ends | its server stays alive; the faults end |
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;

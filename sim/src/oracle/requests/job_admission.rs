@@ -47,7 +47,7 @@ pub(crate) struct JobAdmission {
     /// Commits that queue a job, and whose outcome the driver does not know.
     queueing: BTreeMap<(NodeId, Ticket), JobId>,
     /// Jobs whose driver queued another while such a commit of theirs was in flight. They may have
-    /// got a slot and given up their place, which no write shows yet.
+    /// got a slot and left the queue, which no write shows yet.
     overtaken: BTreeSet<JobId>,
 }
 
@@ -233,7 +233,7 @@ impl JobAdmission {
             at,
             over || live.is_some(),
             "not written",
-            "a client was told that job {job} is in progress, but it was never recorded"
+            "job {job} was reported as in progress, but it was never recorded"
         );
         let kills = self.kills.contains(&request);
         ensure!(
@@ -241,7 +241,7 @@ impl JobAdmission {
             at,
             over || !kills || live.is_some_and(|job| job.value.kill),
             "kill not written",
-            "a client was told that job {job} is being killed, but the kill is not recorded"
+            "job {job} was reported as being killed, but the kill is not recorded"
         );
         Ok(())
     }

@@ -184,7 +184,7 @@ impl NoLostJob {
                 || done
                     .is_some_and(|done| without_amendments(&done.value) == without_amendments(job)),
             "answer",
-            "a client was told that job {} ended as {}, which differs from its stored result ({})",
+            "job {} was reported to have ended as {}, which differs from its stored result ({})",
             job.id,
             job.state.name(),
             or_none(done.map(|done| done.value.state.name()))

@@ -1,6 +1,6 @@
 //! `timely_work`: without faults, work is done promptly. No context operation stays open, no job
-//! waits for a driver that could take it, the holder advances `pulse` and answers challenges, and
-//! every server polls the store.
+//! waits for a driver that could take it, the holder writes its store heartbeat and answers
+//! challenges, and every server polls the store.
 //!
 //! Assumes a quiet period in which membership has converged. Rules C1, C2, J1, J2, S1, S5, S7.
 
@@ -17,8 +17,8 @@ use doyen_core::time::Time;
 use std::time::Duration;
 
 const NAME: &str = "timely_work";
-/// The limit for an immediate decision. A lost hint costs one `pulse` interval, and a lost
-/// notification one poll of the gateway.
+/// The limit for an immediate decision. A lost hint costs one `store-heartbeat-interval`, and a
+/// lost notification one poll of the gateway.
 const SOON: Duration = Duration::from_secs(8);
 /// A driver lists its jobs at least every ten seconds.
 const JOB_SOON: Duration = Duration::from_secs(15);
@@ -99,7 +99,7 @@ fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResul
         at,
         pulse.is_none_or(|pulse| age(pulse) <= slow),
         "pulse",
-        "the singleton holder {} last advanced `pulse` {}",
+        "the singleton holder {} last wrote its store heartbeat {}",
         holder.name,
         ago(pulse.map(|pulse| at.since(pulse)))
     );

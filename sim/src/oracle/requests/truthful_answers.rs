@@ -122,7 +122,7 @@ impl Oracle for TruthfulAnswers {
     }
 }
 
-/// Whether this answer tells its client that a context operation has no effect.
+/// Whether this answer means that a context operation has no effect.
 const fn refuses_call(answer: &Answer) -> bool {
     match answer {
         Answer::Call(outcome) => !outcome.keeps_key(),
@@ -154,7 +154,7 @@ impl TruthfulAnswers {
         Ok(())
     }
 
-    /// The job that this answer tells its client was not taken.
+    /// The job that this answer refuses.
     fn refused_job(&self, request: RequestId, answer: &Answer) -> Option<JobId> {
         let request = self.requests.get(&request)?;
         let refuses = matches!(

@@ -142,7 +142,7 @@ impl SingleEffectiveSingleton {
         }
         let holds = facts.holder() == Some(by)
             || taken.is_some_and(|step| step.was().is_some_and(|old| old.holder == *by))
-            // A take-over advances `pulse` in the same transaction.
+            // A take-over writes a store heartbeat in the same transaction.
             || (taken.is_some() && authority == Some(Authority::Singleton));
         ensure!(
             NAME,

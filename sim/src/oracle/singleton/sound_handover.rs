@@ -3,12 +3,12 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | the successor's last heartbeat came within `detection` and said that it has the store | it is among the holder's first five candidates |
+//! | the successor's last heartbeat came within `unreachable-after` and said that it has the store | it is among the holder's first five candidates |
 //! | the holder does not show the successor as leaving | nothing |
 //! | no older member is passed over that stays, and has just reported the store | the first hand-over; no network fault so far |
 //!
-//! Only the holder's knowledge counts, by its own clock. A hand-over that rests on an old roster is not
-//! judged, since the store refuses it. Assumes equal settings. Rules S2, S3, S8.
+//! Only the holder's knowledge counts, by its own clock. A hand-over that rests on an old roster is
+//! not judged, since the store refuses it. Assumes equal settings. Rules S2, S3, S8.
 
 use crate::oracle::support::facts::{Facts, Process};
 use crate::oracle::support::records::Kind;
@@ -247,7 +247,8 @@ mod tests {
     use doyen_core::input::Command;
     use doyen_core::records::singleton::Epoch;
 
-    /// The first server leaves, and hears the others with these ages of their last store operation.
+    /// The first server leaves. The others' heartbeats report these ages of their last store
+    /// operation.
     fn leaving_holder(store_ages_ms: [u64; 2]) -> History {
         let mut history = History::cluster(SoundHandover::default(), vec![]);
         let generation = Generation(3);

@@ -1,10 +1,12 @@
 //! `timely_failover`: when the holder dies, another member takes the singleton and serves in time.
-//! Whatever happens to the holder, `pulse` does not stall while a member could take over.
+//! Whatever happens to the holder, the store heartbeat does not stall while a member could take
+//! over.
 //!
 //! Assumes a live member, a quiet period before the death and no other fault after it. The servers'
-//! first starts do not count once the roster has been complete for one `pulse` interval, since
-//! members are then connected (F2). The limit is that of the slowest path, silence: `claim-after`,
-//! the challenge, a step for each candidate, and the store operations. Rules S4 to S6, S8, S9.
+//! first starts do not count once the roster has been complete for one `store-heartbeat-interval`,
+//! since members are then connected (F2). The limit is that of the slowest path, silence:
+//! `challenge-after`, the challenge, a step for each candidate, and the store operations. Rules S4
+//! to S6, S8, S9.
 
 use crate::oracle::support::envelope::{self, Disruption};
 use crate::oracle::support::facts::{Facts, Process};
@@ -178,8 +180,9 @@ fn is_first_start(one: &Disruption, facts: &Facts) -> bool {
         })
 }
 
-/// S6: a member that sees `pulse` stalled for `hung-after` challenges the holder, heartbeats or
-/// not. So a running member with the store takes over in time, whatever the network does.
+/// S6: a member that sees the store heartbeat stalled for `hung-after` challenges the holder,
+/// heartbeats or not. So a running member with the store takes over in time, whatever the network
+/// does.
 fn stands_still(at: Time, facts: &Facts) -> CheckResult {
     let records = &facts.records;
     let (Some(pulse), Some(office), Some(cluster)) =
@@ -210,8 +213,8 @@ fn stands_still(at: Time, facts: &Facts) -> CheckResult {
         at,
         still <= span,
         "stands still",
-        "`pulse` has not advanced for {still:.3?}, though {} is running, reaches the store and \
-         could take over (rule S6)",
+        "the store heartbeat has not advanced for {still:.3?}, though {} is running, reaches the \
+         store and could take over (rule S6)",
         or_none(able)
     );
     Ok(())

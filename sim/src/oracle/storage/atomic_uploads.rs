@@ -1,5 +1,5 @@
-//! `atomic_uploads`: an upload or deletion of a binary or data file takes effect once, as its client
-//! was told.
+//! `atomic_uploads`: an upload or deletion of a binary or data file takes effect once, as its
+//! response says.
 //!
 //! | check | assumes |
 //! | --- | --- |

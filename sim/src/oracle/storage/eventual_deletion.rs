@@ -1,4 +1,4 @@
-//! `eventual_deletion`: everything expired goes in the end.
+//! `eventual_deletion`: everything that has expired is deleted in the end.
 //!
 //! | check | assumes |
 //! | --- | --- |

@@ -95,7 +95,7 @@ fn driver(shape: &Shape<'_>, context: Option<&ContextId>) -> Broken {
     if shape.puts(Kind::Owner) && !(shape.guards(Kind::Context) && shape.guards(Kind::Life)) {
         return Some((
             "taking",
-            "took a context without guarding it and `life` (rules E2, W3)",
+            "took a context without guarding it and its driver status (rules E2, W3)",
         ));
     }
     let context = context?;
@@ -127,13 +127,13 @@ fn cluster(shape: &Shape<'_>) -> Broken {
     if takes && !shape.puts(Kind::Pulse) {
         return Some((
             "pulse",
-            "took the singleton without advancing `pulse` (rule S9)",
+            "took the singleton without writing a store heartbeat (rule S9)",
         ));
     }
     if shape.puts(Kind::Pulse) && !shape.guards(Kind::Singleton) {
         return Some((
             "pulse fence",
-            "advanced `pulse` without the holder's fence (rule W2)",
+            "wrote a store heartbeat without the holder's fence (rule W2)",
         ));
     }
     if shape.puts(Kind::Challenge) && !(shape.guards(Kind::Singleton) && shape.guards(Kind::Pulse))

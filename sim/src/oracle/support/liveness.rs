@@ -200,7 +200,7 @@ mod tests {
             history.dies(&server(number, 1));
         }
         history.wait(200_000);
-        assert!(rightly(stuck(&history)), "nobody lives");
+        assert!(rightly(stuck(&history)), "no server is alive");
     }
 
     #[test]
@@ -267,7 +267,7 @@ mod tests {
         history.facts.seeds.insert("s4".into(), vec!["s3".into()]);
         history.begins(4, 1);
         let bound = membership_bound(&history.facts);
-        assert_eq!(bound, third, "who is no seed has no turn");
+        assert_eq!(bound, third, "only a seed node has a turn");
     }
 
     #[test]

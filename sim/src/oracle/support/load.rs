@@ -27,7 +27,7 @@ pub(crate) struct LoadHistory {
     pub(crate) loads: Vec<Load>,
     /// The requests in a second that the store's capacity must be enough for.
     pub(crate) promised_rate: u64,
-    /// The most that distance adds to a store operation.
+    /// The max delay that distance adds to a store operation.
     pub(crate) round_trip: Duration,
     pub(crate) has_quotas: bool,
     /// When the distance grows.
@@ -68,7 +68,7 @@ impl LoadHistory {
         self.loads.is_empty() && self.promised_rate == 0 && self.round_trip.is_zero()
     }
 
-    /// The most that distance adds to a request.
+    /// The max delay that distance adds to a request.
     fn travel_time(&self) -> Duration {
         self.round_trip * OPERATIONS
     }

@@ -161,7 +161,7 @@ pub fn names(key: &Key, wanted: Kind, name: &str) -> bool {
 /// The cluster's records within the result of a read.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterRecords {
-    /// `pulse`.
+    /// The holder's store heartbeat.
     pub pulse: Option<Arc<Stored>>,
     /// `challenge`.
     pub challenge: Option<Arc<Stored>>,
@@ -199,7 +199,7 @@ pub struct Records {
     pub cluster: Option<Rc<StoredRecord<ClusterRecord>>>,
     /// `singleton`.
     pub singleton: Option<Rc<StoredRecord<SingletonRecord>>>,
-    /// `pulse`.
+    /// `pulse`: the holder's store heartbeat.
     pub pulse: Option<Rc<StoredRecord<PulseRecord>>>,
     /// `challenge`.
     pub challenge: Option<Rc<StoredRecord<ChallengeRecord>>>,
@@ -221,7 +221,7 @@ pub struct Records {
     pub last_names: BTreeMap<String, Rc<StoredRecord<NameRecord>>>,
     /// `owner/`.
     pub owners: BTreeMap<ContextId, Rc<StoredRecord<OwnerRecord>>>,
-    /// `life/`.
+    /// `life/`: the driver statuses.
     pub lives: BTreeMap<ContextId, Rc<StoredRecord<LifeRecord>>>,
     /// `job/`.
     pub jobs: BTreeMap<JobId, Rc<StoredRecord<JobRecord>>>,
@@ -244,7 +244,7 @@ struct Mark {
 enum Damage {
     #[error(transparent)]
     Malformed(#[from] serde_json::Error),
-    #[error("its text says something else than its writer meant")]
+    #[error("its text differs from the value that its writer cached")]
     DiffersFromCache,
 }
 

@@ -18,7 +18,10 @@ impl<'a> Shape<'a> {
     /// The shape of the transaction that is being sent or committed.
     pub(crate) fn new(transaction: &'a Transaction, facts: &'a Facts) -> Self {
         let kinds = transaction.operations.iter().map(|one| kind(one.key()));
-        debug_assert!(kinds.eq(facts.kinds.iter().copied()), "another one");
+        debug_assert!(
+            kinds.eq(facts.kinds.iter().copied()),
+            "the facts are of another transaction"
+        );
         Self {
             kinds: &facts.kinds,
             operations: &transaction.operations,

@@ -20,11 +20,11 @@ struct Heartbeat {
     clock: Time,
     /// Whether its sender reported the receiver as reachable.
     mutual: bool,
-    /// Since when the two are disconnected. Silence also disconnects them, `detection` after the
-    /// heartbeat.
+    /// Since when the two are disconnected. Silence also disconnects them, `unreachable-after`
+    /// after the heartbeat.
     apart: Option<Time>,
     /// It arrived before the receiver knew that it is a member. A joiner forgets such heartbeats
-    /// with every roster that is without their sender, so nothing follows from them.
+    /// with every roster that lacks their sender, so they prove nothing.
     before_admission: bool,
     /// The receiver got proof of the sender's death afterwards (S4).
     is_sender_dead: bool,

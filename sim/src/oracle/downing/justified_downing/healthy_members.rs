@@ -101,8 +101,8 @@ fn span(facts: &Facts) -> Duration {
         .saturating_add(if soon { RECONNECTS } else { BACKLOG })
 }
 
-/// Whether a process resumed from a pause less than `detection` ago, and had no other fault or
-/// earlier pause.
+/// Whether a process resumed from a pause less than `unreachable-after` ago, and had no other fault
+/// or earlier pause.
 fn just_woke(at: Time, span: Duration, node: NodeId, facts: &Facts) -> bool {
     let short = percent(facts.times.unreachable_after(), 95);
     let others = envelope::NET | envelope::CLOCK;

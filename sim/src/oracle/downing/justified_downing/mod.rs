@@ -5,7 +5,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | a side that is not preferred announces itself `witness-delay` before it acts (R4) | accurate clocks |
+//! | a side that is not preferred announces itself `downing-delay` before it acts (R4) | accurate clocks |
 //! | no side acts before `stable-after`, unless it read another side's announcement (R4) | accurate clocks |
 //! | no healthy member is downed by a healthy server, or by one that just resumed (S5) | nothing |
 //! | both waits count from when the server was last connected with all members (R4) | accurate clocks; all pairs exchange heartbeats |
@@ -257,7 +257,7 @@ impl JustifiedDowning {
             }
             hasty(at, &name, &out, hurried, facts)?;
             if let Some(whole) = self.connectivity.whole(by) {
-                // After announcing, a server waits only for `witness-delay` and then decides again.
+                // After announcing, a server waits only for `downing-delay` and then decides again.
                 let waits = hurried.is_none() && announced.is_none();
                 let announced = announced.filter(|_| !preferred);
                 after_whole(at, &name, whole, announced, hurried, facts)?;
@@ -331,7 +331,7 @@ impl JustifiedDowning {
     }
 }
 
-/// A side that is not preferred acts no sooner than `witness-delay` after its announcement.
+/// A side that is not preferred acts no sooner than `downing-delay` after its announcement.
 fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> CheckResult {
     let wait = percent(facts.times.downing_delay(), 98);
     ensure!(
@@ -339,8 +339,7 @@ fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> Check
         at,
         at.since(first) >= wait,
         "witness",
-        "{name} downed members {:.3?} after its announcement, before witness-delay \
-         ({:.3?})",
+        "{name} downed members {:.3?} after its announcement, before downing-delay ({:.3?})",
         at.since(first),
         facts.times.downing_delay()
     );

@@ -298,7 +298,8 @@ fn a_side_that_is_preferred_announces_nothing() {
 #[test]
 fn heartbeats_count_only_from_when_the_server_knows_that_it_is_a_member() {
     // The first server's last heartbeat reaches the second 21 s before it is downed. That is less
-    // than `detection` and `stable-after` together, unless the second was still joining then.
+    // than `unreachable-after` and `stable-after` together, unless the second was still joining
+    // then.
     for (was_joining, expected) in [(true, None), (false, Some("justified_downing/hasty"))] {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]);

@@ -1,25 +1,27 @@
-//! `lasting_service`: while faults last but do not change, and a running server has the store, one member
-//! serves as the singleton, and each member with the store is connected with all members. Like
-//! `rightful_survivors`, this is judged from the true state of links, processes and store access.
+//! `lasting_service`: while faults last but do not change, and a running server has the store, one
+//! member serves as the singleton, and each member with the store is connected with all members.
+//! Like `rightful_survivors`, this is judged from the true state of links, processes and store
+//! access.
 //!
-//! It is checked each second once nothing has changed for the sum of these (defaults in brackets), by
-//! the longest times that any server has:
+//! It is checked each second once nothing has changed for the sum of these (defaults in brackets),
+//! by the longest times that any server has:
 //!
-//! - `stable-after` + 5 × `detection` + 4 × `downing-delay` (53 s) for a downing; if sides overlap, once
-//!   for each running server but one;
+//! - `stable-after` + 5 × `unreachable-after` + 4 × `downing-delay` (53 s) for a downing; if sides
+//!   overlap, once for each running server but one;
 //! - `join-retry` + 10 s (20 s);
 //! - if no member is left that has the store, `rebootstrap-after` + *i* × `bootstrap-delay`
 //!   (10 s + *i* × 20 s), where *i* is the first turn of a server that has it;
-//! - 5 s for each brief store outage; for a bootstrap among such outages also 3 × `rebootstrap-after`, if
-//!   that setting exceeds `hung-after` + 5 s.
+//! - 5 s for each brief store outage; for a bootstrap among such outages also 3 ×
+//!   `rebootstrap-after`, if that setting exceeds `hung-after` + 5 s.
 //!
-//! What servers do by themselves, such as exit and restart, is no change. Nor is a brief outage: one of
-//! at most 2 s that begins 2 × (`hung-after` + 5 s) (20 s) or more after the last.
+//! What servers do by themselves, such as exit and restart, is no change. Nor is a brief outage:
+//! one of at most 2 s that begins 2 × (`hung-after` + 5 s) (20 s) or more after the last.
 //!
-//! A sample is excused during a brief outage and for `hung-after` + 5 s after it; if a running server had a
-//! slow or lossy link or store, or a wrong clock, within the limit; if the store has a capacity; and if
-//! there is no cluster yet and no seed node has the store. Links between members are not checked if sides
-//! overlap and not all members are neighbours, since a path over others then counts as a connection (R3).
+//! A sample is excused during a brief outage and for `hung-after` + 5 s after it; if a running
+//! server had a slow or lossy link or store, or a wrong clock, within the limit; if the store has a
+//! capacity; and if there is no cluster yet and no seed node has the store. Links between members
+//! are not checked if sides overlap and not all members are neighbours, since a path over others
+//! then counts as a connection (R3).
 
 #[cfg(test)]
 mod tests;
@@ -135,7 +137,7 @@ impl LastingService {
         check_members(&able, steady.since, facts)
     }
 
-    /// How long the servers that are `able` to use the store may take.
+    /// How long the servers that have the store may take.
     fn limit(
         &self,
         steady: &SteadyPeriod,

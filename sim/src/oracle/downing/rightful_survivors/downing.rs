@@ -133,7 +133,8 @@ impl<'a> Window<'a> {
         let from = plain
             .from
             .before(plain.stalled(downing.writer).min(detection));
-        // The end that still receives heartbeats starts to count only when the other has given up.
+        // The end that still receives heartbeats starts to count only when the other has marked it
+        // unreachable.
         let longer = starting(from.before(detection));
         if longer.has_new_one_way_link() {
             longer

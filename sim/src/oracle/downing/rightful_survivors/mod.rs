@@ -1,31 +1,34 @@
-//! `rightful_survivors`: when a member downs live members, the survivors are the strategy's side if it
-//! is alive and has the store, else a largest such side. This is judged from the true state of links,
-//! processes and store access, after any number of faults.
+//! `rightful_survivors`: when a member downs live members, the survivors are the strategy's side if
+//! it is alive and has the store, else a largest such side. This is judged from the true state of
+//! links, processes and store access, after any number of faults.
 //!
 //! The promise has these delays (defaults in brackets):
 //!
-//! - The *window* begins `detection` + 2 × `slow-beat` (7 s) before the roster is sent, and ends with
-//!   its commit. The survivors must include their writer's whole side of one moment in it, and that side
-//!   is compared with the others as they are at the commit. The window is longer by `detection` after
-//!   a link broke one way, and by the writer's own stalls, up to `detection`.
+//! - The *window* begins `unreachable-after` + 2 × `member-heartbeat-interval` (7 s) before the
+//!   roster is sent, and ends with its commit. The survivors must include their writer's whole side
+//!   of one moment in it, and that side is compared with the others as they are at the commit. The
+//!   window is longer by `unreachable-after` after a link broke one way, and by the writer's own
+//!   stalls, up to `unreachable-after`.
 //! - A server is alive despite stalls of 3/4 of `downing-delay` in all (1.5 s), or of 3/4 of
-//!   `detection` − `slow-beat` if that is less. One that stalled for longer or joined, in the window or
-//!   the 3 s before it, or that is leaving, counts only if it survives.
-//! - A side has the store if one live member had it throughout the window. An outage is disregarded if
-//!   it overlapped one of the writer's and ended at most `detection` (5 s) after it. The writer's must
-//!   have been long enough to notice: `idle-barrier` + 2 × `store-call` (2.1 s).
+//!   `unreachable-after` − `member-heartbeat-interval` if that is less. One that stalled for longer
+//!   or joined, in the window or the 3 s before it, or that is leaving, counts only if it survives.
+//! - A side has the store if one live member had it throughout the window. An outage is disregarded
+//!   if it overlapped one of the writer's and ended at most `unreachable-after` (5 s) after it. The
+//!   writer's must have been long enough to notice: `store-probe-interval` + 2 × `store-timeout`
+//!   (2.1 s).
 //!
 //! A downing is excused if:
 //!
-//! - its writer has had the store for 3 × (`detection` + `downing-delay`) (21 s) since the first
-//!   announcement, since no side waits for ever; it must still keep its own side;
+//! - its writer has had the store for 3 × (`unreachable-after` + `downing-delay`) (21 s) since the
+//!   first announcement, since no side waits for ever; it must still keep its own side;
 //! - sides overlapped in the window;
 //! - in the window or the 3 s before it, a link between members was repaired;
-//! - in the window or the `downing-delay` + 3 s before it, a member had a slow or lossy link or a wrong
-//!   clock, or the store was slow or lossy for the writer or a downed member;
+//! - in the window or the `downing-delay` + 3 s before it, a member had a slow or lossy link or a
+//!   wrong clock, or the store was slow or lossy for the writer or a downed member;
 //! - a member has its own settings or strategy, or the store has a capacity.
 //!
-//! The verdict comes `detection` after the commit, when the length of stalls and outages is known.
+//! The verdict comes `unreachable-after` after the commit, when the length of stalls and outages is
+//! known.
 
 mod downing;
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //!
 //! | check | assumes |
 //! | --- | --- |
-//! | every store operation is answered once, within `store-call` (W4) | no pause, clock fault or delayed operation |
+//! | every store operation is answered once, within `store-timeout` (W4) | no pause, clock fault or delayed operation |
 //! | a commit's outcome is the store's; one reported as not sent never arrives (W4) | nothing |
 //! | a server is notified that `pulse` changed, or that it may have missed changes (B1) | it runs and reaches the store |
 //!

@@ -3,7 +3,7 @@
 //!
 //! | input | reaction | rule |
 //! | --- | --- | --- |
-//! | a challenge of its epoch, as the holder | advances `pulse`, until a write succeeds | S5 |
+//! | a challenge of its epoch, as the holder | writes its store heartbeat, until that succeeds | S5 |
 //! | it may have missed changes | reads the cluster's records | B1 |
 //! | a `Join` of an earlier generation | refuses, naming the current generation | F2 |
 //! | a `Contact` | answers | F1 |
@@ -13,8 +13,8 @@
 //! | a failed read, as a driver | reads again | W4 |
 //! | a failed store operation, after a later one succeeded | reports no outage | S5, F4 |
 //!
-//! Assumes nothing. A paused server gets no input, and decides on no partition for `detection`
-//! after it resumes (S5).
+//! Assumes nothing. A paused server gets no input, and decides on no partition for
+//! `unreachable-after` after it resumes (S5).
 
 mod announcements;
 mod drivers;
@@ -79,9 +79,9 @@ struct Server {
     holds: Option<Epoch>,
     /// The version of the challenge that it read last.
     challenge: Option<Version>,
-    /// Its writes of `pulse` in flight. A roster change may add one.
+    /// Its store heartbeats in flight. A roster change may add one.
     pulses: BTreeSet<Ticket>,
-    /// It read a challenge, and no write of `pulse` has succeeded since.
+    /// It read a challenge, and no store heartbeat has been committed since.
     challenged: bool,
     /// Its read of the cluster's records in flight, and whether a commit completed meanwhile.
     read: Option<(Ticket, bool)>,
@@ -124,7 +124,7 @@ impl Reaction {
         match self {
             Self::Pulse => (
                 "pulse",
-                "read a challenge and has not advanced `pulse` (rule S5)".to_owned(),
+                "read a challenge and has not written its store heartbeat (rule S5)".to_owned(),
             ),
             Self::Refusal(joiner) => (
                 "refusal",
@@ -221,7 +221,7 @@ impl Oracle for TimelyReactions {
 }
 
 /// The deadline for deciding after reading an announcement. In a steady partition there is nothing
-/// to wait for, and the other side acts after `witness-delay`.
+/// to wait for, and the other side acts after `downing-delay`.
 fn decision_timeout(facts: &Facts) -> Duration {
     let delay = facts.times.downing_delay();
     // A side must have been unchanged for this long (R4).
@@ -245,7 +245,7 @@ fn is_still(facts: &Facts) -> bool {
     facts.envelope.is_unchanged(facts.at, known, classes)
 }
 
-/// Whether a server had no pause or clock fault for `detection` plus `more`.
+/// Whether a server had no pause or clock fault for `unreachable-after` plus `more`.
 fn runs_true(process: &Process, more: Duration, facts: &Facts) -> bool {
     let span = facts
         .times

@@ -87,7 +87,7 @@ fn an_answer_to_a_challenge_that_was_not_written_is_given_again() {
     }
 }
 
-/// The leader also advances `pulse` with the roster change that removes a leaving member.
+/// The leader also writes a store heartbeat with the roster change that removes a leaving member.
 #[test]
 fn a_write_of_pulse_in_flight_answers_a_challenge() {
     let mut history = cluster_of_three();

@@ -37,7 +37,7 @@ pub(super) struct Knowledge {
     pub(super) beats: BTreeMap<Incarnation, Heartbeat>,
     /// The last version of `pulse` that it read.
     pulse: Option<Version>,
-    /// When it last learned that `pulse` advanced.
+    /// When it last learned that the store heartbeat advanced.
     pub(super) moved: Option<Time>,
     /// When the store last answered.
     answered: Time,
@@ -45,11 +45,11 @@ pub(super) struct Knowledge {
     latest: Option<Ticket>,
     /// An operation failed, and the store has not answered for two timeouts.
     is_cut_off: bool,
-    /// When the store answered again. `pulse` cannot be observed during an outage.
+    /// When the store answered again. Store heartbeats cannot be observed during an outage.
     pub(super) back: Option<Time>,
     /// How long it had had the store again when it sent its last roster.
     pub(super) had_store: Option<Duration>,
-    /// How long it had seen `pulse` unchanged then, without the outages.
+    /// How long it had seen the store heartbeat unchanged then, without the outages.
     pub(super) watched: Option<Duration>,
     /// When it first learned of the current outage, and the sum of outages since `moved`.
     cut_off_at: Time,
@@ -87,7 +87,7 @@ impl Knowledge {
         }
     }
 
-    /// How long it has seen `pulse` unchanged, without the outages.
+    /// How long it has seen the store heartbeat unchanged, without the outages.
     pub(super) fn unchanged_for(&self, clock: Time) -> Option<Duration> {
         Some(clock.since(self.moved?).saturating_sub(self.outages))
     }

@@ -6,12 +6,12 @@
 //! | the new holder is a member, and took the singleton itself or by hand-over (S2, S3) | nothing |
 //! | only a leaving holder hands over (S3) | nothing |
 //! | a take-over rests on proof of death or an unanswered challenge (S4, S5, S7) | nothing |
-//! | a challenge rests on silence, a stalled `pulse` or the holder's vacancy (S5 to S7) | equal settings |
+//! | a challenge rests on silence, a stalled store heartbeat or the holder's vacancy (S5 to S7) | equal settings |
 //! | a candidate waits for older candidates (S8) | the same; all pairs exchange heartbeats |
-//! | a challenger waits `challenge-wait` (S5) | accurate clocks |
+//! | a challenger waits `challenge-timeout` (S5) | accurate clocks |
 //! | and three times as long as writing the challenge took (S5) | equal settings |
-//! | a new bootstrap waits for a stalled `pulse` and its turn (F4), unless it is alone (F5) | accurate clocks |
-//! | a store outage does not count as time in which `pulse` stalled | as above |
+//! | a new bootstrap waits for a stalled store heartbeat and its turn (F4), unless it is alone (F5) | accurate clocks |
+//! | a store outage does not count as time in which the store heartbeat stalled | as above |
 //! | a running holder with the store keeps the singleton while it is a member (S1) | no rejecting firewall; the challenger's clock is accurate |
 
 mod knowledge;
@@ -194,8 +194,8 @@ impl JustifiedTakeover {
                     at,
                     silent || still || vacant,
                     "hasty challenge",
-                    "{} challenged the holder {member} too soon (last heartbeat: {}; last advance \
-                     of `pulse`: {}; end of the last store outage: {})",
+                    "{} challenged the holder {member} too soon (last heartbeat: {}; last store \
+                     heartbeat: {}; end of the last store outage: {})",
                     process.name,
                     ago(heard),
                     ago(moved),
@@ -207,8 +207,8 @@ impl JustifiedTakeover {
         Ok(())
     }
 
-    /// S8: how long a candidate must wait for older ones. Only those count that it just heard from
-    /// and that had the store.
+    /// S8: how long a candidate must wait for older ones. Only those count that have just sent it a
+    /// heartbeat and had the store.
     fn turn(
         &self,
         process: &Process,
@@ -401,7 +401,7 @@ impl JustifiedTakeover {
             had_store.is_none_or(|span| span >= reconnects),
             "founded too soon",
             "{name} bootstrapped the cluster again, though it regained the store only {}, and the \
-             holder had no time to advance `pulse`",
+             holder had no time to write its store heartbeat",
             ago(had_store)
         );
         ensure!(
@@ -413,7 +413,7 @@ impl JustifiedTakeover {
              store, before its turn at {wait:.3?}",
             new.generation
         );
-        // This commit advances `pulse` itself, guarded by the version that was observed.
+        // This commit writes a store heartbeat itself, guarded by the version that was observed.
         let still = facts.changes.iter().find_map(|change| match change {
             Change::Pulse(step) => step.before.as_ref().map(|pulse| at.since(pulse.at)),
             _ => None,
@@ -423,7 +423,8 @@ impl JustifiedTakeover {
             at,
             still.is_none_or(|still| still >= percent(wait, 90)),
             "founded over a pulse",
-            "{name} bootstrapped the cluster again as generation {}, though `pulse` advanced {}",
+            "{name} bootstrapped the cluster again as generation {}, though the store heartbeat \
+             advanced {}",
             new.generation,
             ago(still)
         );
@@ -511,7 +512,7 @@ impl JustifiedTakeover {
             at,
             waited >= percent(facts.times.challenge_timeout(), 98),
             "no wait",
-            "{name} took the singleton {waited:.3?} after its challenge, before challenge-wait"
+            "{name} took the singleton {waited:.3?} after its challenge, before challenge-timeout"
         );
         Ok(())
     }

@@ -147,12 +147,12 @@ fn a_healthy_holder_keeps_the_singleton() {
 #[test]
 fn a_challenge_follows_silence_and_proof_follows_death() {
     let member = server(1, 1);
-    // How long before the challenge it saw `pulse` advance, and had a heartbeat.
+    // How long before the challenge it saw the store heartbeat advance, and had a heartbeat.
     for (pulse_told, heard, good) in [
         (300, 300, false),
         (800, 800, true),
         (5_100, 300, true),
-        // The challenger saw `pulse` advance long ago, whatever happened since.
+        // The challenger saw the store heartbeat advance long ago, whatever happened since.
         (9_000, 0, true),
     ] {
         let mut history = history();

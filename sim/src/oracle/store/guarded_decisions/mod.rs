@@ -7,7 +7,7 @@
 //! | a new bootstrap | `pulse` and `singleton` (F4, F5) |
 //! | "no such context" | the absence of its name, or of the pinned context (W3, C7) |
 //! | "the context exists" | the name and its context (W3) |
-//! | ending an attempt | `life` (E8) |
+//! | ending an attempt | the driver status (E8) |
 //! | a driver takes its context | the intent that launched it (E2) |
 //!
 //! Assumes nothing.
@@ -135,7 +135,7 @@ fn records(shape: &Shape<'_>) -> Broken {
         && context.is_some_and(|one| one.ending.is_some() || one.intent.is_none());
     (ends && !shape.guards(Kind::Life)).then_some((
         "life",
-        "ended an attempt without guarding its `life` (rule E8)",
+        "ended an attempt without guarding its driver status (rule E8)",
     ))
 }
 

@@ -64,8 +64,8 @@ fn known<'a, T: 'a>(
     records.filter(|one| at.since(one.since) > span).count()
 }
 
-/// The holder lists the newest records with every `pulse`, and follows an accepted operation to its
-/// context. One read may fail, and a timed-out commit may arrive late.
+/// The holder lists the newest records with every store heartbeat, and follows an accepted
+/// operation to its context. One read may fail, and a timed-out commit may arrive late.
 fn known_after(facts: &Facts) -> Duration {
     let times = &facts.times;
     let twice = times

@@ -250,7 +250,7 @@ fn pulse(
     let epoch = records.singleton.as_ref().map(|one| one.value.epoch);
     need(step.now().map(|one| one.epoch) == epoch, "pulse", || {
         format!(
-            "`pulse` was advanced for another epoch than {}",
+            "a store heartbeat was written for another epoch than {}",
             or_none(epoch)
         )
     })
@@ -546,7 +546,7 @@ fn job(id: &JobId, step: &Transition<JobRecord>, records: &Records) -> Result<()
             let refused = matches!(old.state, JobState::Refused { .. });
             let context = records.contexts.get(&old.context);
             let restarts = context.is_some_and(|one| one.value.restart_policy().is_some());
-            // J7: nobody was told that it would run, and no driver can have started it.
+            // J7: no client got an acknowledgement of it, and no driver can have started it.
             let is_overdue = restarts && !done && !old.is_listed() && old.attempt().is_none();
             need(done != refused || is_overdue, "job", || {
                 format!(

@@ -138,7 +138,7 @@ impl History {
         });
     }
 
-    /// Tells a driver that its engine is ready.
+    /// Reports to a driver that its engine is ready.
     pub(crate) fn engine_is_ready(&mut self, number: u16) {
         let report = EffectReport::EngineReady {
             application_id: None,

@@ -31,13 +31,13 @@ impl History {
         self.writes(by, &transaction)
     }
 
-    /// Replaces the roster, with the guards that R5 wants.
+    /// Replaces the roster, with the guards of rule R5.
     pub(crate) fn rosters(&mut self, by: &Identity, generation: u64, listed: Vec<Identity>) {
         let transaction = self.roster_of(by, generation, listed);
         self.writes(by, &transaction);
     }
 
-    /// What replaces the roster, with the guards that R5 wants.
+    /// The transaction that replaces the roster, with the guards of rule R5.
     pub(crate) fn roster_of(
         &mut self,
         by: &Identity,
@@ -204,7 +204,10 @@ impl History {
     }
 
     /// A driver advances a job. A terminal state moves its record.
-    #[allow(clippy::needless_pass_by_value, reason = "tests read better so")]
+    #[allow(
+        clippy::needless_pass_by_value,
+        reason = "tests are easier to read this way"
+    )]
     pub(crate) fn moves_job(&mut self, number: u16, context: &str, job: &str, state: JobState) {
         let id = ContextId::new(context);
         let job_id = JobId::new(job);
