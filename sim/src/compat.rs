@@ -1,8 +1,14 @@
 //! Paths of released versions. They keep working, and are hidden from the documentation.
 
 use crate::env::hosts::DriverAttempt;
+use crate::env::paths::{Paths, Side};
+use crate::oracle::support::envelope::{Disruption, Envelope};
 use crate::oracle::support::facts::{Facts, Process};
+use crate::trace::observation::Observation;
+use crate::trace::trail::Gossips;
 use doyen_core::identity::Incarnation;
+use doyen_core::time::Time;
+use std::time::Duration;
 
 pub use crate::coverage as sometimes;
 pub use crate::run::{report, runner, suite, sweep, trial};
@@ -91,5 +97,33 @@ impl DriverAttempt {
     #[must_use]
     pub fn lives(&self) -> bool {
         self.is_alive()
+    }
+}
+
+impl Envelope {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn troubles(&self) -> &[Disruption] {
+        self.disruptions()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn troubled_since(&self, at: Time, gap: Duration) -> Option<Time> {
+        self.disrupted_since(at, gap)
+    }
+}
+
+impl Paths {
+    #[doc(hidden)]
+    pub fn mend(&mut self, from: Side, to: Side, refuses: bool) {
+        self.repair(from, to, refuses);
+    }
+}
+
+impl Gossips {
+    #[doc(hidden)]
+    pub fn told(&mut self, observation: &Observation<'_>) -> Option<u64> {
+        self.digest_of(observation)
     }
 }

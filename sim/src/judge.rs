@@ -122,7 +122,7 @@ impl<'a> Judge<'a> {
     /// The first oracle of a user's service that still waits, and for what.
     fn service_waits(&self) -> Option<(&'static str, String)> {
         let waits = self.service?.waits_for();
-        waits.filter(|_| !liveness::is_never_founded(&self.facts))
+        waits.filter(|_| !liveness::cannot_bootstrap(&self.facts))
     }
 
     /// The first violation so far.
@@ -215,7 +215,7 @@ impl Sink for Judge<'_> {
         if let Some(recorder) = &mut self.recorder {
             recorder.seen(at, observation);
         }
-        self.facts.gossip = self.gossips.told(observation);
+        self.facts.gossip = self.gossips.digest_of(observation);
         self.facts.observe(at, observation);
         let kind = kinds::of(observation);
         if kind & (kinds::CLIENT | kinds::COMMAND) != 0 {

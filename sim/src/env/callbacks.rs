@@ -35,14 +35,14 @@ fn policy() -> RetryPolicy {
 /// The state of one server's task.
 #[derive(Debug, Default)]
 pub(crate) struct Sender {
-    followed: BTreeMap<JobId, Followed>,
+    pending: BTreeMap<JobId, PendingDelivery>,
     calls: BTreeMap<Ticket, Purpose>,
     /// Numbers its store calls and its waits.
     count: u64,
 }
 
 #[derive(Debug)]
-struct Followed {
+struct PendingDelivery {
     delivery: Delivery,
     /// The number of its wait; `None` while it reads, commits or posts.
     wait: Option<u64>,
@@ -73,14 +73,14 @@ impl<X: Executor, S: Sink> Env<X, S> {
         match event {
             CallbackEvent::List => self.list_callbacks(pid),
             CallbackEvent::Waited(job, number) => {
-                let followed = self.sender(pid).followed.get(&job);
-                if followed.is_some_and(|one| one.wait == Some(number)) {
+                let pending = self.sender(pid).pending.get(&job);
+                if pending.is_some_and(|pending| pending.wait == Some(number)) {
                     self.read_callback(pid, job);
                 }
             }
             CallbackEvent::Responded(job, attempt) => {
-                if let Some(followed) = self.sender(pid).followed.get_mut(&job) {
-                    followed.delivery.attempted(attempt);
+                if let Some(pending) = self.sender(pid).pending.get_mut(&job) {
+                    pending.delivery.attempted(attempt);
                 }
                 self.read_callback(pid, job);
             }
@@ -108,7 +108,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let job = JobId::new(key.name());
         let is_callback = |layout: Layout| key.is_in(&layout.callbacks());
         if self.layout_at(pid).is_some_and(is_callback)
-            || self.sender(pid).followed.contains_key(&job)
+            || self.sender(pid).pending.contains_key(&job)
         {
             self.wake_callback(pid, job);
         }
@@ -147,24 +147,24 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         let identity = self.nodes[pid.node].identity.to_string();
-        let followed = self.sender(pid).followed.entry(job.clone());
-        let followed = followed.or_insert_with(|| Followed {
+        let pending = self.sender(pid).pending.entry(job.clone());
+        let pending = pending.or_insert_with(|| PendingDelivery {
             delivery: Delivery::new(layout, job.clone(), policy(), identity),
             wait: Some(0),
             is_woken: false,
         });
-        match followed.wait {
+        match pending.wait {
             Some(_) => self.read_callback(pid, job),
-            None => followed.is_woken = true,
+            None => pending.is_woken = true,
         }
     }
 
     fn read_callback(&mut self, pid: Pid, job: JobId) {
-        let Some(followed) = self.sender(pid).followed.get_mut(&job) else {
+        let Some(pending) = self.sender(pid).pending.get_mut(&job) else {
             return;
         };
-        (followed.wait, followed.is_woken) = (None, false);
-        let query = followed.delivery.query();
+        (pending.wait, pending.is_woken) = (None, false);
+        let query = pending.delivery.query();
         let id = self.call_id(pid, Purpose::Deliver(job));
         self.call_store(pid.node, Call::Read(id, query), Response::Delivered);
     }
@@ -172,10 +172,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn deliver_callback(&mut self, pid: Pid, job: JobId, found: &Snapshot) {
         let turn = X::published_view(self, pid.node).map_or(0, |view| turn(&job, &view));
         let id = self.transaction_id(pid);
-        let Some(followed) = self.sender(pid).followed.get_mut(&job) else {
+        let Some(pending) = self.sender(pid).pending.get_mut(&job) else {
             return;
         };
-        match followed.delivery.next(found, turn, id) {
+        match pending.delivery.next(found, turn, id) {
             Ok(Step::Claim { transaction, .. } | Step::Commit { transaction, .. }) => {
                 let call = Call::Commit(self.call_id(pid, Purpose::Deliver(job)), transaction);
                 self.call_store(pid.node, call, Response::Delivered);
@@ -183,9 +183,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
             Ok(Step::Send { subject, .. }) => {
                 self.begin_operation(pid, TaskOperation::Post(job, subject));
             }
-            _ if followed.is_woken => self.read_callback(pid, job),
+            _ if pending.is_woken => self.read_callback(pid, job),
             Ok(Step::Wait(wait)) => self.wait_for_callback(pid, job, wait),
-            _ => _ = self.sender(pid).followed.remove(&job),
+            _ => _ = self.sender(pid).pending.remove(&job),
         }
     }
 
@@ -218,8 +218,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let sender = self.sender(pid);
         sender.count += 1;
         let number = sender.count;
-        if let Some(followed) = sender.followed.get_mut(&job) {
-            followed.wait = Some(number);
+        if let Some(pending) = sender.pending.get_mut(&job) {
+            pending.wait = Some(number);
         }
         self.plan_callback(pid, wait, CallbackEvent::Waited(job, number));
     }

@@ -280,7 +280,7 @@ impl<E: BackendEvent> Queue<E> {
             return self.far.push(Reverse(place));
         }
         // Most are due soon, so search from the end.
-        let before = self.near.iter().rposition(|one| *one > place);
+        let before = self.near.iter().rposition(|other| *other > place);
         let index = before.map_or(0, |at| at + 1);
         self.near.insert(index, place);
         if self.near.len() > NEAR_MAX {
@@ -293,7 +293,8 @@ impl<E: BackendEvent> Queue<E> {
     pub(crate) fn pop_until(&mut self, until: Time) -> Option<(Time, Event<E>)> {
         if self.near.is_empty() {
             let next = std::iter::from_fn(|| self.far.pop());
-            self.near.extend(next.take(NEAR_MAX / 2).map(|one| one.0));
+            self.near
+                .extend(next.take(NEAR_MAX / 2).map(|entry| entry.0));
             self.near.reverse();
         }
         let place = self.near.pop_if(|next| next.at <= until)?;

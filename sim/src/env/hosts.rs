@@ -113,7 +113,7 @@ impl DriverAttempt {
 
     /// Whether a live process can be detected by lock and mark, which driver, keeper and child all
     /// have (E3).
-    fn shows(&self) -> bool {
+    fn is_detectable(&self) -> bool {
         #[cfg(feature = "planted")]
         if is_planted(Bug::ChildWithoutLock) {
             return self.is_driver_alive;
@@ -260,15 +260,15 @@ impl Hosts {
 
     /// The attempts that hold a lock file in this host's data folder.
     pub(super) fn lock_holders(&self, host: HostId) -> impl Iterator<Item = &DriverAttempt> {
-        self.attempts.iter().filter(move |one| {
-            let its = &self.hosts[one.host.0];
+        self.attempts.iter().filter(move |attempt| {
+            let its = &self.hosts[attempt.host.0];
             // The processes of jobs need not hold the lock. In a container they never do.
             let holds = if its.container.is_some() {
-                one.is_driver_alive
+                attempt.is_driver_alive
             } else {
-                one.shows()
+                attempt.is_detectable()
             };
-            its.volume == self.hosts[host.0].volume && holds && !one.without_lock
+            its.volume == self.hosts[host.0].volume && holds && !attempt.without_lock
         })
     }
 
@@ -294,7 +294,7 @@ impl Hosts {
     pub(crate) fn lose_data(&mut self, id: HostId) {
         let volume = self.hosts[id.0].volume;
         self.hosts[volume.0].signatures.clear();
-        let is_there = |one: &&mut DriverAttempt| self.hosts[one.host.0].volume == volume;
+        let is_there = |attempt: &&mut DriverAttempt| self.hosts[attempt.host.0].volume == volume;
         for attempt in self.attempts.iter_mut().filter(is_there) {
             attempt.without_lock = true;
         }
@@ -314,10 +314,10 @@ impl Hosts {
         context: &ContextId,
         owner: Option<&Owner>,
     ) -> Verdict {
-        let has_processes = self.attempts.iter().any(|one| {
-            let is_its =
-                one.context == *context && owner.is_none_or(|owner| owner.driver == one.driver);
-            one.host == host && is_its && (one.shows() || self.has_pid(one))
+        let has_processes = self.attempts.iter().any(|attempt| {
+            let is_its = attempt.context == *context
+                && owner.is_none_or(|owner| owner.driver == attempt.driver);
+            attempt.host == host && is_its && (attempt.is_detectable() || self.has_pid(attempt))
         });
         let is_locked = self.is_locked(host, context);
         let Some(owner) = owner else {
@@ -369,19 +369,19 @@ impl Hosts {
     }
 
     /// Whether the process of an attempt exists, also before it took its lock.
-    fn has_pid(&self, one: &DriverAttempt) -> bool {
-        let processes = &self.hosts[one.host.0].processes;
-        let found = processes.get(&one.process.pid);
-        found.is_some_and(|(start, of)| *start == one.process.start_time && of.is_some())
+    fn has_pid(&self, attempt: &DriverAttempt) -> bool {
+        let processes = &self.hosts[attempt.host.0].processes;
+        let found = processes.get(&attempt.process.pid);
+        found.is_some_and(|(start, of)| *start == attempt.process.start_time && of.is_some())
     }
 
     /// Whether any process of an attempt is really alive, on any host.
     pub(crate) fn is_really_alive(&self, context: &ContextId, driver: Option<Incarnation>) -> bool {
         let mut of = self.attempts.iter();
-        of.any(|one| {
-            one.context == *context
-                && driver.is_none_or(|driver| one.driver == driver)
-                && one.is_alive()
+        of.any(|attempt| {
+            attempt.context == *context
+                && driver.is_none_or(|driver| attempt.driver == driver)
+                && attempt.is_alive()
         })
     }
 
@@ -398,7 +398,10 @@ impl Hosts {
 
     /// The attempt of this driver.
     pub(crate) fn of_driver(&self, driver: Incarnation) -> Option<AttemptId> {
-        let index = self.attempts.iter().position(|one| one.driver == driver);
+        let index = self
+            .attempts
+            .iter()
+            .position(|attempt| attempt.driver == driver);
         index.map(AttemptId)
     }
 }
@@ -451,23 +454,23 @@ mod tests {
     fn one_lock_admits_one_attempt_and_its_child_keeps_it() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
-        let one = attempt(&mut hosts, host, 1);
+        let first = attempt(&mut hosts, host, 1);
         let other = attempt(&mut hosts, host, 2);
-        assert!(hosts.take_lock(one));
+        assert!(hosts.take_lock(first));
         assert!(!hosts.take_lock(other));
-        let owner = owner(&hosts, one);
+        let owner = owner(&hosts, first);
         let context = ContextId::new("c");
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Alive);
-        hosts[one].is_driver_alive = false;
-        hosts.forget_pid(one);
-        hosts[one].engine = Some(EngineChild {
+        hosts[first].is_driver_alive = false;
+        hosts.forget_pid(first);
+        hosts[first].engine = Some(EngineChild {
             is_ready: true,
             is_ending: false,
             ignores_term: false,
             jobs: BTreeMap::new(),
         });
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Alive);
-        hosts[one].engine = None;
+        hosts[first].engine = None;
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Dead);
         assert!(!hosts.is_really_alive(&context, None));
     }
@@ -476,14 +479,14 @@ mod tests {
     fn a_lock_file_that_is_gone_proves_nothing() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
-        let one = attempt(&mut hosts, host, 1);
-        assert!(hosts.take_lock(one));
-        let owner = owner(&hosts, one);
+        let first = attempt(&mut hosts, host, 1);
+        assert!(hosts.take_lock(first));
+        let owner = owner(&hosts, first);
         let context = ContextId::new("c");
         hosts.lose_data(host);
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Alive);
-        hosts[one].is_driver_alive = false;
-        hosts.forget_pid(one);
+        hosts[first].is_driver_alive = false;
+        hosts.forget_pid(first);
         let verdict = hosts.verify(host, &context, Some(&owner));
         assert_eq!(verdict, Verdict::Unknown);
     }
@@ -492,13 +495,13 @@ mod tests {
     fn a_kill_hits_no_process_that_got_the_pid_later() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
-        let one = attempt(&mut hosts, host, 1);
-        assert!(hosts.take_lock(one));
-        let owner = owner(&hosts, one);
-        assert_eq!(hosts.find(host, &owner), Some(one));
-        hosts[one].is_driver_alive = false;
-        hosts.forget_pid(one);
-        hosts.reuse_pid(Time::from_millis(9_000), one);
+        let first = attempt(&mut hosts, host, 1);
+        assert!(hosts.take_lock(first));
+        let owner = owner(&hosts, first);
+        assert_eq!(hosts.find(host, &owner), Some(first));
+        hosts[first].is_driver_alive = false;
+        hosts.forget_pid(first);
+        hosts.reuse_pid(Time::from_millis(9_000), first);
         assert_eq!(hosts.find(host, &owner), None);
     }
 
@@ -507,16 +510,16 @@ mod tests {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
         let other = hosts.add("h2");
-        let one = attempt(&mut hosts, host, 1);
-        assert!(hosts.take_lock(one));
-        let owner = owner(&hosts, one);
+        let first = attempt(&mut hosts, host, 1);
+        assert!(hosts.take_lock(first));
+        let owner = owner(&hosts, first);
         let context = ContextId::new("c");
         assert_eq!(
             hosts.verify(other, &context, Some(&owner)),
             Verdict::Unknown
         );
         assert_eq!(hosts.verify(other, &context, None), Verdict::Dead);
-        hosts[one].is_driver_alive = false;
+        hosts[first].is_driver_alive = false;
         hosts.power_off(host);
         assert_eq!(hosts.verify(host, &context, Some(&owner)), Verdict::Dead);
     }

@@ -48,7 +48,7 @@ pub(super) fn supervise(job: &mut NewJob, policy: &RestartPolicy) {
 }
 
 /// How long a job of this main class runs, in microseconds, and whether it fails.
-fn told(main_class: &str) -> (u64, bool) {
+fn parse_main_class(main_class: &str) -> (u64, bool) {
     let (text, fails) = match main_class.strip_prefix("fail-") {
         Some(rest) => (rest, true),
         None => (main_class.strip_prefix("sleep-").unwrap_or("1ms"), false),
@@ -58,7 +58,7 @@ fn told(main_class: &str) -> (u64, bool) {
         (None, Some(millis)) => millis
             .parse()
             .ok()
-            .map(|one: u64| one.saturating_mul(1_000)),
+            .map(|millis: u64| millis.saturating_mul(1_000)),
         (None, None) => None,
     };
     (micros.unwrap_or(1_000), fails)
@@ -175,7 +175,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let query = self.queries.get(&job.id);
         let class = query.map_or(&job.main_class, |query| &query.main_class);
-        let (lasts, fails) = told(JobKind::decode(class).title());
+        let (lasts, fails) = parse_main_class(JobKind::decode(class).title());
         let running = RunningJob {
             runs: false,
             dies: false,
@@ -196,7 +196,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let engine = self.hosts[id].engine.as_mut();
         let found = engine.and_then(|engine| {
             let ignores = engine.ignores_term;
-            engine.jobs.get_mut(&job).map(|one| (one, ignores))
+            engine.jobs.get_mut(&job).map(|running| (running, ignores))
         });
         let Some((running, ignores)) = found else {
             let rung = "cancelled".to_owned();
@@ -303,7 +303,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn job_returns(&mut self, id: AttemptId, job: JobId) {
         let engine = self.hosts[id].engine.as_ref();
         let running = engine.and_then(|engine| engine.jobs.get(&job).copied());
-        if running.is_none_or(|one| one.dies) {
+        if running.is_none_or(|running| running.dies) {
             return;
         }
         let Some(running) = self.job_gone(id, &job) else {
@@ -339,7 +339,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     fn jobs_of(&self, id: AttemptId) -> Vec<JobId> {
         let engine = self.hosts[id].engine.iter();
-        engine.flat_map(|one| one.jobs.keys().cloned()).collect()
+        engine
+            .flat_map(|engine| engine.jobs.keys().cloned())
+            .collect()
     }
 
     fn end_jobs(&mut self, id: AttemptId, report: impl Fn(JobId) -> EffectReport) {
@@ -454,10 +456,10 @@ mod tests {
     #[test]
     fn a_job_is_told_how_long_it_lasts_by_its_main_class() {
         for (lasts, fails) in [(0, false), (1_500, false), (20_000_000, true)] {
-            let told = told(&main_class(Duration::from_micros(lasts), fails));
-            assert_eq!(told, (lasts, fails));
+            let parsed = parse_main_class(&main_class(Duration::from_micros(lasts), fails));
+            assert_eq!(parsed, (lasts, fails));
         }
-        assert_eq!(super::told("sleep-30ms"), (30_000, false));
-        assert_eq!(super::told("org.example.Job"), (1_000, false));
+        assert_eq!(super::parse_main_class("sleep-30ms"), (30_000, false));
+        assert_eq!(super::parse_main_class("org.example.Job"), (1_000, false));
     }
 }

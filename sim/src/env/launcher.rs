@@ -175,8 +175,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let driver = Incarnation(node.random.identity.next());
         let mut takes = node.random.launch.micros(10_000, 60_000);
         if late {
-            let bound = node.config.times().driver_take;
-            takes = takes.saturating_add(node.random.launch.up_to(bound));
+            let limit = node.config.times().driver_take;
+            takes = takes.saturating_add(node.random.launch.up_to(limit));
         }
         let new = NewAttempt {
             context: context.id.clone(),
@@ -241,8 +241,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let attempt = &self.hosts[id];
         let launcher = attempt.launcher;
-        let same = |one: &&super::hosts::DriverAttempt| {
-            one.context_name == attempt.context_name && one.node.is_some()
+        let same = |other: &&super::hosts::DriverAttempt| {
+            other.context_name == attempt.context_name && other.node.is_some()
         };
         let number = self.hosts.attempts.iter().filter(same).count() + 1;
         let name = format!("driver-of({})#{number}", attempt.context_name);
@@ -334,15 +334,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let host = node.host;
         // The handle is opened before the process is verified: pid and start time must fit.
         let found = self.hosts.find(host, &owner);
-        let hit = found.filter(|one| self.hosts[*one].is_driver_alive);
+        let hit = found.filter(|attempt| self.hosts[*attempt].is_driver_alive);
         let effect = PerformedEffect::Killed {
             context: context.clone(),
             intent,
             owner: owner.clone(),
-            hit: hit.map(|one| self.hosts[one].driver),
+            hit: hit.map(|attempt| self.hosts[attempt].driver),
         };
         self.performed_effect(id, &effect);
-        if let Some(driver) = hit.and_then(|one| self.hosts[one].node) {
+        if let Some(driver) = hit.and_then(|attempt| self.hosts[attempt].node) {
             let leave = Event::Request(self.nodes[driver].pid, Box::new(Command::Leave));
             self.queue.push(self.now.after(KILL_POLL / 50), leave);
         }
@@ -350,7 +350,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let of_mark = self.hosts.of_driver(owner.driver);
         let killing = KillInProgress {
             context,
-            attempt: of_mark.filter(|one| self.hosts[*one].host == host),
+            attempt: of_mark.filter(|attempt| self.hosts[*attempt].host == host),
             owner,
             stage: Stage::Terminated,
             until: self.now.after(TERMINATE_WITHIN),

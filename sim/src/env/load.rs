@@ -51,7 +51,7 @@ struct Attempt {
 }
 
 /// The admission of a running server.
-pub(crate) struct Door {
+pub(crate) struct AdmissionHost {
     admission: Admission,
     /// The attempt of each waiting request.
     waiting: BTreeMap<EntryId, u64>,
@@ -120,15 +120,15 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     .get(&number)
                     .and_then(|attempt| attempt.entry);
                 if let Some((pid, id)) = entry {
-                    self.with_door(pid, |door, now| {
-                        if door.waiting.remove(&id).is_some() {
-                            door.admission.leave(now, id);
+                    self.with_admission(pid, |host, now| {
+                        if host.waiting.remove(&id).is_some() {
+                            host.admission.leave(now, id);
                         }
                     });
                 }
                 self.end_attempt(number, LoadOutcome::Failed);
             }
-            LoadEvent::Step(pid) => self.with_door(pid, |door, now| door.admission.step(now)),
+            LoadEvent::Step(pid) => self.with_admission(pid, |host, now| host.admission.step(now)),
         }
     }
 
@@ -136,18 +136,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(super) fn load_answered(&mut self, request: RequestId, outcome: LoadOutcome) {
         if let Some((number, pid, id)) = self.load.admitted.remove(&request) {
             self.end_attempt(number, outcome);
-            self.with_door(pid, |door, now| door.admission.leave(now, id));
+            self.with_admission(pid, |host, now| host.admission.leave(now, id));
         }
     }
 
     pub(super) fn note_epoch(&mut self, id: NodeId, epoch: Epoch) {
-        self.with_door(self.nodes[id].pid, |door, now| {
-            door.admission.see_epoch(now, epoch);
+        self.with_admission(self.nodes[id].pid, |host, now| {
+            host.admission.see_epoch(now, epoch);
         });
     }
 
     pub(super) fn note_store_call(&mut self, pid: Pid) {
-        self.with_door(pid, |door, now| door.admission.store_called(now));
+        self.with_admission(pid, |host, now| host.admission.store_called(now));
     }
 
     /// Reports the outcome of a store operation to a server's admission, if this event is one.
@@ -165,9 +165,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
             },
             _ => return,
         };
-        self.with_door(*pid, |door, now| match has_responded {
-            true => door.admission.store_responded(now, access, *sent),
-            false => door.admission.store_failed(now, access, *sent),
+        self.with_admission(*pid, |host, now| match has_responded {
+            true => host.admission.store_responded(now, access, *sent),
+            false => host.admission.store_failed(now, access, *sent),
         });
     }
 
@@ -196,9 +196,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let pid = self.nodes[server].pid;
         let mut entry = None;
-        self.with_door(pid, |door, now| {
-            let id = door.admission.arrive(now, &load.user, class);
-            door.waiting.insert(id, number);
+        self.with_admission(pid, |host, now| {
+            let id = host.admission.arrive(now, &load.user, class);
+            host.waiting.insert(id, number);
             entry = Some((pid, id));
         });
         if let Some(attempt) = self.load.attempts.get_mut(&number) {
@@ -236,7 +236,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// Calls a server's admission and carries out its decisions. Only runs with a load have one.
-    fn with_door(&mut self, pid: Pid, call: impl FnOnce(&mut Door, Time)) {
+    fn with_admission(&mut self, pid: Pid, call: impl FnOnce(&mut AdmissionHost, Time)) {
         if self.load.loads.is_empty() || !self.is_living(pid) {
             return;
         }
@@ -245,21 +245,21 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if node.role != Role::Server {
             return;
         }
-        let door = node.process.door.get_or_insert_with(|| {
-            Box::new(Door {
+        let host = node.process.host.get_or_insert_with(|| {
+            Box::new(AdmissionHost {
                 admission: Admission::new(node.config.times()),
                 waiting: BTreeMap::new(),
                 step_at: now,
             })
         });
-        call(door, now);
-        let is_unplanned = |at: &Time| door.step_at <= now || *at < door.step_at;
-        if let Some(at) = door.admission.deadline(now).filter(is_unplanned) {
-            door.step_at = at;
+        call(host, now);
+        let is_unplanned = |at: &Time| host.step_at <= now || *at < host.step_at;
+        if let Some(at) = host.admission.deadline(now).filter(is_unplanned) {
+            host.step_at = at;
             self.queue.push(at, Event::Load(LoadEvent::Step(pid)));
         }
-        let decisions: Vec<_> = std::iter::from_fn(|| door.admission.poll_decision())
-            .filter_map(|(id, decision)| Some((door.waiting.remove(&id)?, id, decision)))
+        let decisions: Vec<_> = std::iter::from_fn(|| host.admission.poll_decision())
+            .filter_map(|(id, decision)| Some((host.waiting.remove(&id)?, id, decision)))
             .collect();
         for (number, id, decision) in decisions {
             match decision {

@@ -69,7 +69,7 @@ use doyen_core::records::layout::Layout;
 use doyen_core::time::Time;
 use events::{Pid, Queue};
 use executor::Executor;
-use faults::Active;
+use faults::FaultState;
 use hosts::{HostId, Hosts};
 use load::LoadClients;
 use manager::Manager;
@@ -139,7 +139,7 @@ pub(crate) struct Env<X: Executor, S> {
     /// Cache: the key layout of the last client read.
     layout: Option<(ClusterId, Layout)>,
     /// The state of each fault of the schedule.
-    active: Vec<Active>,
+    active: Vec<FaultState>,
     phase: Phase,
     /// Consecutive snapshots at which the cluster had converged.
     settled: u32,

@@ -5,7 +5,7 @@ use super::clock::Clock;
 use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::hosts::{AttemptId, HostId};
-use super::load::Door;
+use super::load::AdmissionHost;
 use super::outputs::CrashPoints;
 use super::random::{Purpose, Random, Streams};
 use super::relay::{RelayHost, RouteHost};
@@ -99,7 +99,7 @@ pub(crate) struct ProcessState<E> {
     /// Its other background tasks.
     pub(crate) tasks: Tasks,
     /// The admission of a server, in a run with a load.
-    pub(crate) door: Option<Box<Door>>,
+    pub(crate) host: Option<Box<AdmissionHost>>,
     /// Of a server, once a driver has connected to it for the store.
     pub(crate) relay: Option<Box<RelayHost>>,
     /// Of a driver that reaches the store through servers.
@@ -125,7 +125,7 @@ impl<E> Default for ProcessState<E> {
             watch: Watch::new(Time::ZERO),
             callbacks: Sender::default(),
             tasks: Tasks::default(),
-            door: None,
+            host: None,
             relay: None,
             route: None,
             relay_step: Time::ZERO,
@@ -157,7 +157,7 @@ impl<X: Executor> Node<X> {
     }
 
     /// Whether its process watches this record.
-    pub(crate) fn heeds(&self, key: &Key) -> bool {
+    pub(crate) fn watches(&self, key: &Key) -> bool {
         let has = |filter: &WatchFilter| filter.has(&Change::Record(key.clone()));
         self.watch_filter.as_ref().is_none_or(has)
     }

@@ -56,7 +56,7 @@ pub struct Quality {
 }
 
 /// The max delay of a duplicated or reordered heartbeat, in microseconds.
-const LATEST_BEAT: u64 = 3_000_000;
+const HEARTBEAT_DELAY_MAX: u64 = 3_000_000;
 
 /// What happens to a heartbeat on a bad link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,8 +171,8 @@ impl Paths {
 
     /// Whether packets get there and back.
     #[must_use]
-    pub fn is_open(&self, one: Side, other: Side) -> bool {
-        self.path(one, other) == Path::Open && self.path(other, one) == Path::Open
+    pub fn is_open(&self, side: Side, other: Side) -> bool {
+        self.path(side, other) == Path::Open && self.path(other, side) == Path::Open
     }
 
     /// Blocks a path one way. Each call needs its own [`Self::repair`].
@@ -189,7 +189,7 @@ impl Paths {
     }
 
     /// Undoes one call of [`Self::cut`].
-    pub fn mend(&mut self, from: Side, to: Side, refuses: bool) {
+    pub fn repair(&mut self, from: Side, to: Side, refuses: bool) {
         self.cuts = self.cuts.saturating_sub(1);
         if let Some(row) = self.row(from, to) {
             let count = if refuses {
@@ -305,10 +305,10 @@ impl Paths {
                 continue;
             };
             if row.loss.permille(quality.duplicate) {
-                return BeatFate::Twice(row.loss.micros(10, LATEST_BEAT));
+                return BeatFate::Twice(row.loss.micros(10, HEARTBEAT_DELAY_MAX));
             }
             if row.loss.permille(quality.reorder) {
-                return BeatFate::Late(row.loss.micros(1_000, LATEST_BEAT));
+                return BeatFate::Late(row.loss.micros(1_000, HEARTBEAT_DELAY_MAX));
             }
         }
         BeatFate::Once
@@ -338,9 +338,9 @@ mod tests {
         assert_eq!(paths.path(A, B), Path::Drops);
         assert_eq!(paths.path(B, A), Path::Open);
         assert!(!paths.is_open(B, A));
-        paths.mend(A, B, false);
+        paths.repair(A, B, false);
         assert_eq!(paths.path(A, B), Path::Refuses);
-        paths.mend(A, B, true);
+        paths.repair(A, B, true);
         assert!(paths.is_open(A, B));
     }
 

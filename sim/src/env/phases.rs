@@ -13,7 +13,7 @@
 use super::Env;
 use super::events::{Event, Pid};
 use super::executor::Executor;
-use super::faults::Active;
+use super::faults::FaultState;
 use super::store::CallOwner;
 use super::store::damage::DamageEvent;
 use crate::schedule::model::{At, FaultKind};
@@ -57,7 +57,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let first = self.now.after(SNAPSHOT_INTERVAL);
         self.queue.push(first, Event::Snapshot);
         self.active
-            .resize_with(schedule.faults.len(), Active::default);
+            .resize_with(schedule.faults.len(), FaultState::default);
     }
 
     /// Begins a phase, and returns when it ends at the latest; `None` if this run skips it.

@@ -88,7 +88,7 @@ impl Streams {
     /// The stream of a purpose for one node, or one link: `of` and `to` are its ends.
     #[must_use]
     pub fn stream(&self, purpose: Purpose, of: u64, to: u64) -> Random {
-        let index = PURPOSES.iter().position(|one| *one == purpose);
+        let index = PURPOSES.iter().position(|other| *other == purpose);
         let root = index.map_or(0, |index| self.roots[index]);
         Random::new(mix(mix(root.wrapping_add(of)).wrapping_add(to)))
     }
@@ -111,9 +111,9 @@ impl Random {
     }
 
     /// A number below `limit`, or 0 if that is 0.
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub fn below(&mut self, limit: u64) -> u64 {
         // The high half of a 128-bit product: nearly even, without a division.
-        let product = u128::from(self.next()) * u128::from(bound);
+        let product = u128::from(self.next()) * u128::from(limit);
         u64::try_from(product >> 64).unwrap_or(0)
     }
 
@@ -124,8 +124,8 @@ impl Random {
     }
 
     /// A duration below this one.
-    pub fn up_to(&mut self, bound: Duration) -> Duration {
-        let nanos = u64::try_from(bound.as_nanos()).unwrap_or(u64::MAX);
+    pub fn up_to(&mut self, limit: Duration) -> Duration {
+        let nanos = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(self.below(nanos))
     }
 
@@ -170,10 +170,10 @@ mod tests {
     #[test]
     fn numbers_stay_below_their_bound() {
         let mut random = Random::new(1);
-        for bound in [0, 1, 2, 7, 1_000, u64::MAX] {
+        for limit in [0, 1, 2, 7, 1_000, u64::MAX] {
             for _ in 0..1_000 {
-                let number = random.below(bound);
-                assert!(number < bound.max(1), "{number} of {bound}");
+                let number = random.below(limit);
+                assert!(number < limit.max(1), "{number} of {limit}");
             }
         }
     }

@@ -62,7 +62,9 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     pub(super) fn record<T: Record>(&self, key: &Key) -> Option<T> {
         let stored = self.store.model.get(key)?;
-        decode(key, "a record", stored).ok().map(|one| one.value)
+        decode(key, "a record", stored)
+            .ok()
+            .map(|record| record.value)
     }
 
     pub(crate) fn cluster(&self) -> Option<ClusterRecord> {

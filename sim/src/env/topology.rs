@@ -16,8 +16,8 @@ pub(crate) struct Network<'a> {
 impl Network<'_> {
     /// The one-way paths that a topology cuts.
     pub(crate) fn paths_cut_by(&self, topology: &Topology) -> Vec<(Side, Side)> {
-        let both = |pairs: &mut Vec<(Side, Side)>, one: &[Side], other: &[Side]| {
-            for a in one {
+        let both = |pairs: &mut Vec<(Side, Side)>, side: &[Side], other: &[Side]| {
+            for a in side {
                 for b in other.iter().filter(|b| *b != a) {
                     pairs.push((*a, *b));
                     pairs.push((*b, *a));
@@ -27,27 +27,27 @@ impl Network<'_> {
         let mut pairs = Vec::new();
         match topology {
             Topology::Sides(sides) => {
-                let sides: Vec<_> = sides.iter().map(|one| self.sides_of(one)).collect();
-                for (index, one) in sides.iter().enumerate() {
+                let sides: Vec<_> = sides.iter().map(|targets| self.sides_of(targets)).collect();
+                for (index, first) in sides.iter().enumerate() {
                     for other in sides.iter().skip(index + 1) {
                         // A member of both sides, as the store may be, is cut off from neither.
                         let only = |side: &[Side], not: &[Side]| -> Vec<Side> {
                             side.iter().filter(|x| !not.contains(x)).copied().collect()
                         };
-                        both(&mut pairs, &only(one, other), &only(other, one));
+                        both(&mut pairs, &only(first, other), &only(other, first));
                     }
                 }
             }
             Topology::Isolate(alone) => {
                 let alone = self.sides_of(alone);
-                for one in &alone {
+                for isolated in &alone {
                     let all = self.paths.sides();
                     // The store is reached by all unless it is named.
                     let others: Vec<Side> = all
-                        .filter(|side| side != one)
+                        .filter(|side| side != isolated)
                         .filter(|side| *side != Side::STORE || alone.contains(&Side::STORE))
                         .collect();
-                    both(&mut pairs, &[*one], &others);
+                    both(&mut pairs, &[*isolated], &others);
                 }
             }
             Topology::OneWay(from, to) => {
@@ -77,7 +77,7 @@ impl Network<'_> {
         let count = ring.len();
         let others = count / 2;
         let mut pairs = Vec::new();
-        for (index, one) in ring.iter().enumerate() {
+        for (index, server) in ring.iter().enumerate() {
             for distance in 1..count {
                 // Neighbours count in this order: next, previous, second next, second previous, and
                 // so on.
@@ -87,7 +87,7 @@ impl Network<'_> {
                 if let Some(other) = ring.get((index + distance) % count)
                     && !is_near
                 {
-                    pairs.push((Side::of(*other), Side::of(*one)));
+                    pairs.push((Side::of(*other), Side::of(*server)));
                 }
             }
         }

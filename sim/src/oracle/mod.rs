@@ -331,7 +331,9 @@ impl Oracles {
         }
         // For the frequent kinds, a constant lets the compiler skip the oracles that do not listen.
         match kind {
-            support::kinds::BEAT => self.show(support::kinds::BEAT, at, observation, facts),
+            support::kinds::HEARTBEAT => {
+                self.show(support::kinds::HEARTBEAT, at, observation, facts)
+            }
             support::kinds::MESSAGE => self.show(support::kinds::MESSAGE, at, observation, facts),
             support::kinds::TIMEOUT => self.show(support::kinds::TIMEOUT, at, observation, facts),
             support::kinds::SNAPSHOT => self.show(support::kinds::SNAPSHOT, at, observation, facts),

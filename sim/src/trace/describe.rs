@@ -390,7 +390,7 @@ pub(crate) fn transaction(written: &Written<'_>) -> String {
     let why = match written.outcome {
         CommitOutcome::Refused { operation } => {
             let failed = written.transaction.operations.get(*operation);
-            let failed = failed.map(|one| tail(one.key().as_str()));
+            let failed = failed.map(|operation| tail(operation.key().as_str()));
             failed.map_or_else(String::new, |key| format!(": {key} has changed"))
         }
         CommitOutcome::Committed { .. } if !written.told => "; the response is lost".to_owned(),

@@ -29,16 +29,21 @@ pub struct Difference {
 
 /// The first window in which two trails differ; `None` if they are equal.
 #[must_use]
-pub fn window(one: &Trail, other: &Trail) -> Option<Window> {
-    let pairs = one.checkpoints.iter().zip(&other.checkpoints);
-    let equal = pairs.take_while(|(one, other)| one == other).count();
-    if equal == one.checkpoints.len() && equal == other.checkpoints.len() {
+pub fn window(first: &Trail, other: &Trail) -> Option<Window> {
+    let pairs = first.checkpoints.iter().zip(&other.checkpoints);
+    let equal = pairs.take_while(|(a, b)| a == b).count();
+    if equal == first.checkpoints.len() && equal == other.checkpoints.len() {
         return None;
     }
     let before = equal
         .checked_sub(1)
-        .and_then(|last| one.checkpoints.get(last));
-    let ends = [one, other].map(|trail| trail.checkpoints.get(equal).map(|one| one.length));
+        .and_then(|last| first.checkpoints.get(last));
+    let ends = [first, other].map(|trail| {
+        trail
+            .checkpoints
+            .get(equal)
+            .map(|checkpoint| checkpoint.length)
+    });
     let from = before.map_or(0, |last| last.length);
     let to = ends.into_iter().flatten().max().unwrap_or(from);
     Some(Window { from, to })
@@ -101,9 +106,9 @@ pub fn line(at: Time, observation: &Observation<'_>) -> String {
 
 /// The first line in which two recordings of a window differ.
 #[must_use]
-pub fn difference(window: Window, one: &[String], other: &[String]) -> Option<Difference> {
-    let equal = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    let left = one.get(equal).cloned();
+pub fn difference(window: Window, first: &[String], other: &[String]) -> Option<Difference> {
+    let equal = first.iter().zip(other).take_while(|(a, b)| a == b).count();
+    let left = first.get(equal).cloned();
     let right = other.get(equal).cloned();
     (left.is_some() || right.is_some()).then(|| Difference {
         number: window.from.saturating_add(equal as u64),
@@ -131,19 +136,23 @@ mod tests {
         }
     }
 
-    fn compare(one: (u64, u64), other: (u64, u64)) -> Option<Difference> {
+    fn compare(first: (u64, u64), other: (u64, u64)) -> Option<Difference> {
         let trail = |(length, odd)| {
             let mut tracker = Tracker::default();
-            run(length, odd, &mut |at, seen| tracker.seen(at, seen));
+            run(length, odd, &mut |at, observation| {
+                tracker.seen(at, observation);
+            });
             tracker.trail()
         };
-        let window = window(&trail(one), &trail(other))?;
+        let window = window(&trail(first), &trail(other))?;
         let lines = |(length, odd)| {
             let mut scribe = Scribe::new(window);
-            run(length, odd, &mut |at, seen| scribe.seen(at, seen));
+            run(length, odd, &mut |at, observation| {
+                scribe.seen(at, observation);
+            });
             scribe.lines
         };
-        difference(window, &lines(one), &lines(other))
+        difference(window, &lines(first), &lines(other))
     }
 
     #[test]

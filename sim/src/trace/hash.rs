@@ -30,8 +30,8 @@ impl Hash64 {
         clippy::cast_possible_truncation,
         reason = "each half of a product is a word"
     )]
-    pub const fn pair(&mut self, one: u64, other: u64) {
-        let product = ((self.0 ^ one) as u128).wrapping_mul((other ^ MULTIPLIER) as u128);
+    pub const fn pair(&mut self, first: u64, second: u64) {
+        let product = ((self.0 ^ first) as u128).wrapping_mul((second ^ MULTIPLIER) as u128);
         // Use both halves, so that no input bit is lost. The addition keeps the state from staying
         // zero.
         let high = (product >> 64) as u64;
@@ -47,8 +47,8 @@ impl Hash64 {
         }
         let rest = chunks.remainder();
         if !rest.is_empty() {
-            let (one, other) = rest.split_at(rest.len().min(8));
-            self.pair(short(one), short(other));
+            let (first, second) = rest.split_at(rest.len().min(8));
+            self.pair(short(first), short(second));
         }
         self.word(bytes.len() as u64);
     }
@@ -186,9 +186,9 @@ mod tests {
 
     #[test]
     fn both_words_of_a_pair_count_and_so_does_their_order() {
-        let of = |one, other| {
+        let of = |first, second| {
             let mut hash = Hash64::default();
-            hash.pair(one, other);
+            hash.pair(first, second);
             hash.value()
         };
         let mut seen = std::collections::BTreeSet::new();

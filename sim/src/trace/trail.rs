@@ -59,7 +59,7 @@ pub struct Tracker {
 
 impl Sink for Tracker {
     fn seen(&mut self, at: Time, observation: &Observation<'_>) {
-        match (observation, self.gossips.told(observation)) {
+        match (observation, self.gossips.digest_of(observation)) {
             (Observation::Views { views }, _) => {
                 let mut state = Hash64::default();
                 for (node, view) in *views {
@@ -148,7 +148,7 @@ pub struct Gossips {
 
 impl Gossips {
     /// The digest of the gossip that an observation carries, if any.
-    pub fn told(&mut self, observation: &Observation<'_>) -> Option<u64> {
+    pub fn digest_of(&mut self, observation: &Observation<'_>) -> Option<u64> {
         gossip_of(observation).map(|gossip| self.digest(gossip))
     }
 
@@ -193,21 +193,25 @@ mod tests {
 
     #[test]
     fn equal_runs_have_equal_trails_and_a_checkpoint_every_thousand() {
-        let one = trail(2_500, None);
-        assert_eq!(one, trail(2_500, None));
-        let lengths: Vec<_> = one.checkpoints.iter().map(|one| one.length).collect();
+        let first = trail(2_500, None);
+        assert_eq!(first, trail(2_500, None));
+        let lengths: Vec<_> = first
+            .checkpoints
+            .iter()
+            .map(|checkpoint| checkpoint.length)
+            .collect();
         assert_eq!(lengths, [1_000, 2_000, 2_500]);
         assert_eq!(trail(2_000, None).checkpoints.len(), 2);
     }
 
     #[test]
     fn one_changed_payload_changes_every_later_checkpoint_and_no_earlier_one() {
-        let one = trail(2_500, None);
+        let first = trail(2_500, None);
         let other = trail(2_500, Some(1_500));
-        assert_eq!(one.checkpoints[0], other.checkpoints[0]);
-        assert_ne!(one.checkpoints[1], other.checkpoints[1]);
-        assert_ne!(one.hash(), other.hash());
-        assert_ne!(one.hash(), trail(2_499, None).hash());
+        assert_eq!(first.checkpoints[0], other.checkpoints[0]);
+        assert_ne!(first.checkpoints[1], other.checkpoints[1]);
+        assert_ne!(first.hash(), other.hash());
+        assert_ne!(first.hash(), trail(2_499, None).hash());
     }
 
     #[test]
@@ -215,13 +219,13 @@ mod tests {
         let mut tracker = Tracker::default();
         let empty = tracker.trail().hash();
         tracker.seen(Time::ZERO, &Observation::Phase(Phase::Faults));
-        let one = tracker.trail().hash();
+        let first = tracker.trail().hash();
         tracker.seen(Time::ZERO, &Observation::Spins { node: NodeId(1) });
-        let two = tracker.trail().hash();
-        assert!(empty != one && one != two);
+        let second = tracker.trail().hash();
+        assert!(empty != first && first != second);
     }
 
-    fn telling(gossip: &Arc<Gossip>) -> Output {
+    fn sending(gossip: &Arc<Gossip>) -> Output {
         let to = server(2, 1);
         let gossip = gossip.clone();
         let message = Message::Gossip {
@@ -231,10 +235,12 @@ mod tests {
         Output::Send { to, message }
     }
 
-    fn told(gossips: &mut Gossips, gossip: &Arc<Gossip>) -> u64 {
+    fn digest_of(gossips: &mut Gossips, gossip: &Arc<Gossip>) -> u64 {
         let node = NodeId(1);
-        let output = &telling(gossip);
-        gossips.told(&Observation::Output { node, output }).unwrap()
+        let output = &sending(gossip);
+        gossips
+            .digest_of(&Observation::Output { node, output })
+            .unwrap()
     }
 
     #[test]
@@ -247,7 +253,10 @@ mod tests {
         };
         let states: Vec<_> = (0..2 * GOSSIPS as u64).map(of).collect();
         let mut digests = |states: &[Arc<Gossip>]| -> Vec<u64> {
-            states.iter().map(|one| told(&mut gossips, one)).collect()
+            states
+                .iter()
+                .map(|state| digest_of(&mut gossips, state))
+                .collect()
         };
         let first = digests(&states);
         let distinct: std::collections::BTreeSet<_> = first.iter().collect();
@@ -261,9 +270,9 @@ mod tests {
     fn a_state_that_is_changed_in_place_is_told_anew() {
         let mut gossips = Gossips::default();
         let mut gossip = Arc::new(Gossip::default());
-        let before = told(&mut gossips, &gossip);
+        let before = digest_of(&mut gossips, &gossip);
         Arc::make_mut(&mut gossip).roster.generation.0 = 1;
-        assert_ne!(told(&mut gossips, &gossip), before);
+        assert_ne!(digest_of(&mut gossips, &gossip), before);
     }
 
     #[test]
@@ -273,7 +282,7 @@ mod tests {
             gossip.roster.generation.0 = generation;
             let mut tracker = Tracker::default();
             let node = NodeId(1);
-            let output = &telling(&Arc::new(gossip));
+            let output = &sending(&Arc::new(gossip));
             tracker.seen(Time::ZERO, &Observation::Output { node, output });
             tracker.trail().hash()
         };

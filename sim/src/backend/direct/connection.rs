@@ -17,7 +17,7 @@ pub(super) enum Lane {
     /// Messages, both ways.
     Main,
     /// Heartbeats, from the dialler.
-    Beat,
+    Heartbeat,
 }
 
 /// What is sent over a connection.
@@ -26,7 +26,7 @@ pub(super) enum Frame {
     /// On the main lane.
     Message(Message),
     /// On the heartbeat lane.
-    Beat(Beat),
+    Heartbeat(Beat),
 }
 
 /// The dialler's end.
@@ -50,7 +50,7 @@ pub(super) struct End {
     /// When the last of them arrives. Frames on one connection keep their order.
     pub(super) arrives: Time,
     /// When a packet last arrived from the other end.
-    pub(super) heard: Time,
+    pub(super) last_received: Time,
     /// Since when it has waited for an acknowledgement.
     pub(super) unacknowledged: Option<Time>,
     /// Its packets are being dropped.
@@ -66,7 +66,7 @@ impl End {
             is_alive: true,
             sent: VecDeque::new(),
             arrives: now,
-            heard: now,
+            last_received: now,
             unacknowledged: None,
             is_blocked: false,
         }

@@ -20,7 +20,7 @@ const ORDER_WAIT: Duration = Duration::from_millis(20);
 /// The packets that establish a connection: SYN, SYN+ACK.
 const CONNECT_PACKETS: u32 = 2;
 /// The further packets until the acceptor has a proof: two hellos, and the proof.
-const SHAKE_PACKETS: u32 = 3;
+const HANDSHAKE_PACKETS: u32 = 3;
 
 impl<S: Sink> Simulation<S> {
     /// Replaces the set of addresses that a lane dials.
@@ -30,13 +30,13 @@ impl<S: Sink> Simulation<S> {
         let gone: Vec<usize> = (0..node.runtime.diallers.len())
             .rev()
             .filter(|index| {
-                let one = &node.runtime.diallers[*index];
-                one.lane == lane && !addresses.contains(&one.address)
+                let dialler = &node.runtime.diallers[*index];
+                dialler.lane == lane && !addresses.contains(&dialler.address)
             })
             .collect();
         let known = |address: &Address| {
             let mut diallers = node.runtime.diallers.iter();
-            diallers.any(|one| one.lane == lane && one.address == *address)
+            diallers.any(|dialler| dialler.lane == lane && dialler.address == *address)
         };
         let new: Vec<Address> = addresses
             .iter()
@@ -95,7 +95,7 @@ impl<S: Sink> Simulation<S> {
         let Some(to) = dialler.target else {
             return;
         };
-        if !ready || (dialler.lane == Lane::Beat && !proves) {
+        if !ready || (dialler.lane == Lane::Heartbeat && !proves) {
             dialler.state = State::Parked;
             return;
         }
@@ -121,11 +121,11 @@ impl<S: Sink> Simulation<S> {
             return None;
         }
         let diallers = &mut self.nodes[attempt.from.node].runtime.diallers;
-        diallers.iter_mut().find(|one| {
-            one.lane == attempt.lane
-                && one.target == Some(attempt.to)
-                && one.number == attempt.number
-                && !matches!(one.state, State::Up(..))
+        diallers.iter_mut().find(|dialler| {
+            dialler.lane == attempt.lane
+                && dialler.target == Some(attempt.to)
+                && dialler.number == attempt.number
+                && !matches!(dialler.state, State::Up(..))
         })
     }
 
@@ -163,7 +163,7 @@ impl<S: Sink> Simulation<S> {
         }
         let target = &self.nodes[attempt.to];
         let connect = one_way.saturating_mul(CONNECT_PACKETS);
-        let shake = one_way.saturating_mul(SHAKE_PACKETS);
+        let handshake = one_way.saturating_mul(HANDSHAKE_PACKETS);
         let silent = Some(Box::new(LinkEvent::Silent {
             address: address.clone(),
         }));
@@ -173,20 +173,20 @@ impl<S: Sink> Simulation<S> {
         } else if !target.is_alive() {
             let refused = Some(Box::new(LinkEvent::Refused { address }));
             (now.after(connect), Event::DialFailed(attempt, refused))
-        } else if shake >= HANDSHAKE_TIMEOUT {
+        } else if handshake >= HANDSHAKE_TIMEOUT {
             let event = Event::DialFailed(attempt, silent);
             (now.after(connect).after(HANDSHAKE_TIMEOUT), event)
         } else {
             // The handshake's timeout counts from here.
             attempt.began = now.after(connect);
-            let event = Event::Shake(attempt, target.pid);
-            (attempt.began.after(shake), event)
+            let event = Event::Handshake(attempt, target.pid);
+            (attempt.began.after(handshake), event)
         };
         self.queue.plan(at, event);
     }
 
     /// The handshake reaches the acceptor.
-    pub(super) fn shake(&mut self, attempt: Attempt, acceptor: Pid) {
+    pub(super) fn handshake(&mut self, attempt: Attempt, acceptor: Pid) {
         let Some(dialler) = self.dialler(attempt) else {
             return;
         };
@@ -211,12 +211,12 @@ impl<S: Sink> Simulation<S> {
         if self.nodes[acceptor.node].is_paused() {
             // Its kernel has accepted the connection, but the process does not respond.
             self.queue.plan(too_late, silent);
-            let event = Event::Shake(attempt, acceptor);
+            let event = Event::Handshake(attempt, acceptor);
             return self.nodes[acceptor.node].defer(event);
         }
-        let one = &self.nodes[attempt.from.node];
+        let own = &self.nodes[attempt.from.node];
         let other = &self.nodes[acceptor.node];
-        let proved = match (&one.process.cluster, &other.process.cluster) {
+        let proved = match (&own.process.cluster, &other.process.cluster) {
             _ if !other.runtime.store_id => Err(String::new()),
             (Some(our), Some(their)) if our == their => Ok(true),
             (Some(our), Some(their)) => Err(format!("it is of the cluster {their}, not {our}")),
@@ -224,7 +224,7 @@ impl<S: Sink> Simulation<S> {
             (None, _) | (_, None) => Err(String::new()),
         };
         match proved {
-            Err(reason) if reason.is_empty() || one.process.cluster.is_none() => {
+            Err(reason) if reason.is_empty() || own.process.cluster.is_none() => {
                 self.queue.plan(back, silent);
             }
             Err(reason) => {
@@ -258,7 +258,8 @@ impl<S: Sink> Simulation<S> {
             is_late: back >= limit,
             ..attempt
         };
-        self.queue.plan(back.min(limit), Event::Shaken(over, conn));
+        self.queue
+            .plan(back.min(limit), Event::HandshakeDone(over, conn));
         if attempt.lane == Lane::Main {
             self.enter_link(conn, ACCEPTOR);
             self.wake_dialler(acceptor.node, attempt.from.node);
@@ -294,15 +295,17 @@ impl<S: Sink> Simulation<S> {
         }
         if first {
             let peer = Identity::clone(&identity);
-            self.tell_link(pid, LinkEvent::Up { peer });
+            self.report_link(pid, LinkEvent::Up { peer });
         }
     }
 
     /// A peer that connects is dialled without further pause.
     fn wake_dialler(&mut self, id: NodeId, peer: NodeId) {
         let mut diallers = self.nodes[id].runtime.diallers.iter();
-        let waiting = diallers.position(|one| {
-            one.lane == Lane::Main && one.target == Some(peer) && one.state == State::Waiting
+        let waiting = diallers.position(|dialler| {
+            dialler.lane == Lane::Main
+                && dialler.target == Some(peer)
+                && dialler.state == State::Waiting
         });
         if let Some(index) = waiting {
             self.begin(id, index, Duration::ZERO);
@@ -310,8 +313,8 @@ impl<S: Sink> Simulation<S> {
     }
 
     /// The handshake completes at the dialler.
-    pub(super) fn shaken(&mut self, attempt: Attempt, conn: ConnId) {
-        if self.defer_if_paused(attempt.from, || Event::Shaken(attempt, conn)) {
+    pub(super) fn handshake_done(&mut self, attempt: Attempt, conn: ConnId) {
+        if self.defer_if_paused(attempt.from, || Event::HandshakeDone(attempt, conn)) {
             return;
         }
         let now = self.now;
@@ -336,7 +339,7 @@ impl<S: Sink> Simulation<S> {
         dialler.state = State::Up(conn, now);
         match attempt.lane {
             Lane::Main => self.enter_link(conn, DIALLER),
-            Lane::Beat => self.beats_connected(attempt.from.node, attempt.to, conn),
+            Lane::Heartbeat => self.heartbeats_connected(attempt.from.node, attempt.to, conn),
         }
     }
 
@@ -383,14 +386,15 @@ impl<S: Sink> Simulation<S> {
         let lane = dialler.lane;
         let address = dialler.address.clone();
         if lane == Lane::Main {
-            self.tell_link(attempt.from, event);
+            self.report_link(attempt.from, event);
         }
         self.begin_by_address(attempt.from.node, lane, &address, pause);
     }
 
     fn begin_by_address(&mut self, id: NodeId, lane: Lane, address: &Address, pause: Duration) {
         let mut diallers = self.nodes[id].runtime.diallers.iter();
-        let index = diallers.position(|one| one.lane == lane && one.address == *address);
+        let index =
+            diallers.position(|dialler| dialler.lane == lane && dialler.address == *address);
         if let Some(index) = index {
             self.begin(id, index, pause);
         }
@@ -400,7 +404,7 @@ impl<S: Sink> Simulation<S> {
     pub(super) fn link_ended(&mut self, pid: Pid, conn: ConnId) {
         let now = self.now;
         let node = &mut self.nodes[pid.node];
-        let up = |one: &Dialler| matches!(one.state, State::Up(up, _) if up == conn);
+        let up = |dialler: &Dialler| matches!(dialler.state, State::Up(up, _) if up == conn);
         let Some(index) = node.runtime.diallers.iter().position(up) else {
             return;
         };
@@ -413,8 +417,8 @@ impl<S: Sink> Simulation<S> {
         } else {
             dialler.next_pause()
         };
-        if dialler.lane == Lane::Beat {
-            self.beats_cut(pid.node, conn);
+        if dialler.lane == Lane::Heartbeat {
+            self.heartbeats_disconnected(pid.node, conn);
         }
         self.begin(pid.node, index, pause);
     }

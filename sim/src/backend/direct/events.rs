@@ -35,19 +35,19 @@ pub(super) enum Event {
     /// This end learns that the connection is closed.
     Closed(ConnId, usize),
     /// This end has waited for an acknowledgement since that time.
-    GiveUp(ConnId, usize, Time),
+    AckTimeout(ConnId, usize, Time),
     /// This end sends a keep-alive probe.
     Idle(ConnId, usize),
     /// A dialler begins an attempt.
     Dial(Attempt),
     /// The handshake reaches this incarnation of the acceptor.
-    Shake(Attempt, Pid),
+    Handshake(Attempt, Pid),
     /// The handshake completes at the dialler.
-    Shaken(Attempt, ConnId),
+    HandshakeDone(Attempt, ConnId),
     /// An attempt failed; `None` if the connection broke during the handshake.
     DialFailed(Attempt, Option<Box<LinkEvent>>),
     /// The heartbeat thread of a process wakes up.
-    Beats(Pid),
+    Heartbeats(Pid),
 }
 
 impl BackendEvent for Event {
@@ -56,15 +56,15 @@ impl BackendEvent for Event {
             Self::Packet(..)
             | Self::Frame(..)
             | Self::Closed(..)
-            | Self::GiveUp(..)
+            | Self::AckTimeout(..)
             | Self::Idle(..) => (0, 7),
-            Self::Dial(attempt) | Self::Shaken(attempt, _) | Self::DialFailed(attempt, _) => {
-                (attempt.from.node.0, 8)
-            }
-            Self::Shake(attempt, _) => (attempt.to.0, 9),
+            Self::Dial(attempt)
+            | Self::HandshakeDone(attempt, _)
+            | Self::DialFailed(attempt, _) => (attempt.from.node.0, 8),
+            Self::Handshake(attempt, _) => (attempt.to.0, 9),
             Self::StoreId(pid) => (pid.node.0, 10),
             Self::Timer(pid) | Self::DeferredTimer(pid) => (pid.node.0, 12),
-            Self::Beats(pid) => (pid.node.0, 13),
+            Self::Heartbeats(pid) => (pid.node.0, 13),
         }
     }
 }

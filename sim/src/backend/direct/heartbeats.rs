@@ -29,7 +29,7 @@ struct Target {
 
 /// The state of the thread.
 #[derive(Debug, Default)]
-pub(super) struct Beats {
+pub(super) struct Heartbeats {
     beat: Option<Beat>,
     /// By the process's own clock.
     renewed: Time,
@@ -40,7 +40,7 @@ pub(super) struct Beats {
     began: Time,
 }
 
-impl Beats {
+impl Heartbeats {
     /// The thread of a process that begins now.
     pub(super) fn new(began: Time) -> Self {
         Self {
@@ -52,21 +52,27 @@ impl Beats {
 
 impl<S: Sink> Simulation<S> {
     /// Sets a new plan, or renews the current one.
-    pub(super) fn set_beats(&mut self, id: NodeId, plan: BeatPlan) {
+    pub(super) fn set_heartbeats(&mut self, id: NodeId, plan: BeatPlan) {
         let now = self.now;
         let node = &mut self.nodes[id];
-        node.runtime.beats.renewed = node.clock.read(now);
-        node.runtime.beats.beat = plan.beat;
-        let same = node.runtime.beats.targets.len() == plan.targets.len()
-            && node.runtime.beats.targets.iter().zip(&*plan.targets).all(
-                |(old, (address, interval))| old.interval == *interval && old.address == *address,
-            );
+        node.runtime.heartbeats.renewed = node.clock.read(now);
+        node.runtime.heartbeats.beat = plan.beat;
+        let same = node.runtime.heartbeats.targets.len() == plan.targets.len()
+            && node
+                .runtime
+                .heartbeats
+                .targets
+                .iter()
+                .zip(&*plan.targets)
+                .all(|(old, (address, interval))| {
+                    old.interval == *interval && old.address == *address
+                });
         if same {
             return;
         }
-        let mut old = std::mem::take(&mut node.runtime.beats.targets);
+        let mut old = std::mem::take(&mut node.runtime.heartbeats.targets);
         for (address, interval) in &*plan.targets {
-            let kept = old.iter().position(|one| one.address == *address);
+            let kept = old.iter().position(|target| target.address == *address);
             let target = match kept {
                 Some(index) if old[index].interval == *interval => old.remove(index),
                 // It keeps its connection, and gets a heartbeat at once.
@@ -83,70 +89,70 @@ impl<S: Sink> Simulation<S> {
                     next: now,
                 },
             };
-            self.nodes[id].runtime.beats.targets.push(target);
+            self.nodes[id].runtime.heartbeats.targets.push(target);
         }
         let all = plan.targets.keys().cloned().collect();
-        self.set_dialled(id, Lane::Beat, &all);
-        self.plan_beats(id);
+        self.set_dialled(id, Lane::Heartbeat, &all);
+        self.plan_heartbeats(id);
     }
 
     /// A heartbeat connection is established. The first heartbeat is sent at once.
-    pub(super) fn beats_connected(&mut self, id: NodeId, to: NodeId, conn: ConnId) {
+    pub(super) fn heartbeats_connected(&mut self, id: NodeId, to: NodeId, conn: ConnId) {
         let now = self.now;
-        let mut targets = self.nodes[id].runtime.beats.targets.iter_mut();
-        if let Some(target) = targets.find(|one| one.node == Some(to)) {
+        let mut targets = self.nodes[id].runtime.heartbeats.targets.iter_mut();
+        if let Some(target) = targets.find(|target| target.node == Some(to)) {
             target.conn = Some(conn);
             target.next = now;
         }
-        self.plan_beats(id);
+        self.plan_heartbeats(id);
     }
 
     /// A heartbeat connection has ended.
-    pub(super) fn beats_cut(&mut self, id: NodeId, conn: ConnId) {
-        let mut targets = self.nodes[id].runtime.beats.targets.iter_mut();
-        if let Some(target) = targets.find(|one| one.conn == Some(conn)) {
+    pub(super) fn heartbeats_disconnected(&mut self, id: NodeId, conn: ConnId) {
+        let mut targets = self.nodes[id].runtime.heartbeats.targets.iter_mut();
+        if let Some(target) = targets.find(|target| target.conn == Some(conn)) {
             target.conn = None;
         }
     }
 
     /// Plans the next heartbeat, unless it is planned already.
-    pub(super) fn plan_beats(&mut self, id: NodeId) {
+    pub(super) fn plan_heartbeats(&mut self, id: NodeId) {
         let now = self.now;
         let node = &mut self.nodes[id];
         let targets = node
             .runtime
-            .beats
+            .heartbeats
             .targets
             .iter()
-            .filter(|one| one.conn.is_some());
+            .filter(|target| target.conn.is_some());
         // A heartbeat that became due during a pause is due now.
-        let next = targets.map(|one| one.next.max(now)).min();
+        let next = targets.map(|target| target.next.max(now)).min();
         if let Some(next) = next
-            && node.runtime.beats.due.is_none_or(|due| next < due)
+            && node.runtime.heartbeats.due.is_none_or(|due| next < due)
         {
-            node.runtime.beats.due = Some(next);
+            node.runtime.heartbeats.due = Some(next);
             let pid = node.pid;
-            self.queue.plan(next, Event::Beats(pid));
+            self.queue.plan(next, Event::Heartbeats(pid));
         }
     }
 
     /// The thread wakes up, and sends a heartbeat to each target that is due.
-    pub(super) fn beats(&mut self, pid: Pid) {
+    pub(super) fn heartbeats(&mut self, pid: Pid) {
         let now = self.now;
         let node = &mut self.nodes[pid.node];
-        if node.runtime.beats.due != Some(now) {
+        if node.runtime.heartbeats.due != Some(now) {
             return;
         }
-        node.runtime.beats.due = None;
+        node.runtime.heartbeats.due = None;
         if node.is_paused() {
             return;
         }
         let reading = node.clock.read(now);
-        let fresh = reading.since(node.runtime.beats.renewed) <= STALE_AFTER;
-        let began = node.runtime.beats.began;
+        let fresh = reading.since(node.runtime.heartbeats.renewed) <= STALE_AFTER;
+        let began = node.runtime.heartbeats.began;
         let mut sent: [Option<(ConnId, NodeId)>; 8] = [None; 8];
         let mut count = 0;
-        for target in &mut node.runtime.beats.targets {
+        for target in &mut node.runtime.heartbeats.targets {
             let (Some(conn), Some(to)) = (target.conn, target.node) else {
                 continue;
             };
@@ -160,34 +166,34 @@ impl<S: Sink> Simulation<S> {
             }
         }
         for (conn, to) in sent.into_iter().flatten() {
-            self.send_beat(pid.node, conn, to);
+            self.send_heartbeat(pid.node, conn, to);
         }
-        self.plan_beats(pid.node);
+        self.plan_heartbeats(pid.node);
     }
 
-    fn send_beat(&mut self, id: NodeId, conn: ConnId, to: NodeId) {
-        let beats = &mut self.nodes[id].runtime.beats;
-        let Some(beat) = &mut beats.beat else {
+    fn send_heartbeat(&mut self, id: NodeId, conn: ConnId, to: NodeId) {
+        let heartbeats = &mut self.nodes[id].runtime.heartbeats;
+        let Some(heartbeat) = &mut heartbeats.beat else {
             return;
         };
-        beats.sequence = beats.sequence.saturating_add(1);
-        beat.sequence = beats.sequence;
-        let beat = beat.clone();
+        heartbeats.sequence = heartbeats.sequence.saturating_add(1);
+        heartbeat.sequence = heartbeats.sequence;
+        let heartbeat = heartbeat.clone();
         match self.paths.beat_fate(Side::of(id), Side::of(to)) {
-            BeatFate::Once => self.transmit(conn, DIALLER, Frame::Beat(beat)),
+            BeatFate::Once => self.transmit(conn, DIALLER, Frame::Heartbeat(heartbeat)),
             BeatFate::Twice(by) => {
-                self.transmit(conn, DIALLER, Frame::Beat(beat.clone()));
-                self.beat_late(to, by, beat);
+                self.transmit(conn, DIALLER, Frame::Heartbeat(heartbeat.clone()));
+                self.deliver_late(to, by, heartbeat);
             }
-            BeatFate::Late(by) => self.beat_late(to, by, beat),
+            BeatFate::Late(by) => self.deliver_late(to, by, heartbeat),
             BeatFate::Lost => {}
         }
     }
 
     /// Delivers a heartbeat out of order to the current incarnation at a node.
-    fn beat_late(&mut self, to: NodeId, by: Duration, beat: Beat) {
+    fn deliver_late(&mut self, to: NodeId, by: Duration, heartbeat: Beat) {
         if self.nodes[to].is_alive() {
-            let event = EnvEvent::Input(self.nodes[to].pid, Box::new(Input::Beat(beat)));
+            let event = EnvEvent::Input(self.nodes[to].pid, Box::new(Input::Beat(heartbeat)));
             self.queue.push(self.now.after(by), event);
         }
     }

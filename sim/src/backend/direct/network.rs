@@ -105,9 +105,9 @@ impl<S: Sink> Simulation<S> {
         let Some(frame) = conn.ends[end].sent.pop_front() else {
             return;
         };
-        conn.ends[1 - end].heard = now;
+        conn.ends[1 - end].last_received = now;
         if back == Path::Open {
-            conn.ends[end].heard = now;
+            conn.ends[end].last_received = now;
         } else {
             self.unacknowledged(id, end);
         }
@@ -129,7 +129,7 @@ impl<S: Sink> Simulation<S> {
         }
         let node = receiver.pid.node;
         let input = match frame {
-            Frame::Beat(beat) => Input::Beat(beat),
+            Frame::Heartbeat(heartbeat) => Input::Beat(heartbeat),
             Frame::Message(message) if conn.proved || passes_unproved(&message) => {
                 let from = Identity::clone(&conn.ends[1 - end].identity);
                 Input::Message { from, message }
@@ -144,13 +144,13 @@ impl<S: Sink> Simulation<S> {
         let sender = &mut self.executor.conns[id].ends[end];
         if sender.is_alive && sender.unacknowledged.is_none() {
             sender.unacknowledged = Some(now);
-            let event = Event::GiveUp(id, end, now);
+            let event = Event::AckTimeout(id, end, now);
             self.queue.plan(now.after(USER_TIMEOUT), event);
         }
     }
 
     /// Five seconds without an acknowledgement.
-    pub(super) fn give_up(&mut self, id: ConnId, end: usize, since: Time) {
+    pub(super) fn ack_timeout(&mut self, id: ConnId, end: usize, since: Time) {
         if self.executor.conns[id].ends[end].unacknowledged == Some(since) {
             self.reset(id, end);
         }
@@ -164,7 +164,7 @@ impl<S: Sink> Simulation<S> {
             return;
         }
         // Unacknowledged data serves as a probe, and has its own timeout.
-        let asked = sender.unacknowledged.unwrap_or(sender.heard);
+        let asked = sender.unacknowledged.unwrap_or(sender.last_received);
         let due = asked.after(KEEPALIVE);
         if self.now >= due {
             self.reset(id, end);
@@ -232,7 +232,7 @@ impl<S: Sink> Simulation<S> {
 
     /// A process releases its end of a connection. With `reports`, core is notified if the
     /// incarnation is still alive.
-    pub(super) fn lose(&mut self, id: ConnId, end: usize, tells: bool) {
+    pub(super) fn lose(&mut self, id: ConnId, end: usize, reports: bool) {
         let ending = &mut self.executor.conns[id].ends[end];
         if !std::mem::replace(&mut ending.is_open, false) {
             return;
@@ -251,9 +251,9 @@ impl<S: Sink> Simulation<S> {
             let before = node.runtime.links.len();
             node.runtime.links.retain(|link| link.conn != id);
             let was_there = node.runtime.links.len() < before;
-            if tells && was_there && node.runtime.links.iter().all(|link| link.peer != peer_pid) {
+            if reports && was_there && node.runtime.links.iter().all(|link| link.peer != peer_pid) {
                 let peer = Identity::clone(&identity);
-                self.tell_link(pid, LinkEvent::Down { peer });
+                self.report_link(pid, LinkEvent::Down { peer });
             }
         }
         if end == DIALLER {
@@ -262,7 +262,7 @@ impl<S: Sink> Simulation<S> {
     }
 
     /// Reports a link event to a process, in the order of the changes to its table of links.
-    pub(super) fn tell_link(&mut self, pid: Pid, event: LinkEvent) {
+    pub(super) fn report_link(&mut self, pid: Pid, event: LinkEvent) {
         self.handle_event(EnvEvent::Input(pid, Box::new(Input::Link(event))));
     }
 
@@ -280,8 +280,8 @@ impl<S: Sink> Simulation<S> {
                 let ago = self.random_fault.up_to(KEEPALIVE_IDLE);
                 let sender = &mut self.executor.conns[id].ends[end];
                 let asked = Time::ZERO.after(now.since(Time::ZERO).saturating_sub(ago));
-                sender.heard = sender.heard.max(asked);
-                let due = sender.heard.after(KEEPALIVE);
+                sender.last_received = sender.last_received.max(asked);
+                let due = sender.last_received.after(KEEPALIVE);
                 self.queue.plan(due, Event::Idle(id, end));
             }
         }
@@ -295,12 +295,12 @@ impl<S: Sink> Simulation<S> {
                 continue;
             }
             for end in [DIALLER, ACCEPTOR] {
-                self.mended(id, end);
+                self.retransmit(id, end);
             }
         }
     }
 
-    fn mended(&mut self, id: ConnId, end: usize) {
+    fn retransmit(&mut self, id: ConnId, end: usize) {
         let now = self.now;
         let conn = &mut self.executor.conns[id];
         let from = side(conn, end);

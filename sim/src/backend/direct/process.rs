@@ -4,7 +4,7 @@
 use super::connection::{ACCEPTOR, ConnId, Conns, DIALLER, Lane, Link};
 use super::dialler::Dialler;
 use super::events::Event;
-use super::heartbeats::Beats;
+use super::heartbeats::Heartbeats;
 use crate::env::Env;
 use crate::env::clock::ClockChange;
 use crate::env::events::{Event as EnvEvent, Pid};
@@ -68,7 +68,7 @@ pub(super) struct Runtime {
     pub(super) store_id: bool,
     pub(super) diallers: Vec<Dialler>,
     pub(super) links: Vec<Link>,
-    pub(super) beats: Beats,
+    pub(super) heartbeats: Heartbeats,
 }
 
 impl Executor for EventLoop {
@@ -82,18 +82,18 @@ impl Executor for EventLoop {
     fn handle_event<S: Sink>(env: &mut Env<Self, S>, event: Event) {
         match event {
             Event::Timer(pid) if env.is_living(pid) => env.timer_fires(pid),
-            Event::Beats(pid) if env.is_living(pid) => env.beats(pid),
-            Event::Timer(_) | Event::Beats(_) => {}
+            Event::Heartbeats(pid) if env.is_living(pid) => env.heartbeats(pid),
+            Event::Timer(_) | Event::Heartbeats(_) => {}
             Event::DeferredTimer(pid) => env.wake(pid.node),
             Event::StoreId(pid) => env.ask_store_id(pid),
             Event::Packet(conn, end) => env.packet(conn, end),
             Event::Frame(conn, end, frame) => env.received(conn, end, *frame),
             Event::Closed(conn, end) => env.closed(conn, end),
-            Event::GiveUp(conn, end, since) => env.give_up(conn, end, since),
+            Event::AckTimeout(conn, end, since) => env.ack_timeout(conn, end, since),
             Event::Idle(conn, end) => env.idle(conn, end),
             Event::Dial(attempt) => env.dial(attempt),
-            Event::Shake(attempt, acceptor) => env.shake(attempt, acceptor),
-            Event::Shaken(attempt, conn) => env.shaken(attempt, conn),
+            Event::Handshake(attempt, acceptor) => env.handshake(attempt, acceptor),
+            Event::HandshakeDone(attempt, conn) => env.handshake_done(attempt, conn),
             Event::DialFailed(attempt, event) => env.dial_failed(attempt, event),
         }
     }
@@ -103,7 +103,7 @@ impl Executor for EventLoop {
         node.runtime = Runtime {
             core: Some(spec.build(node.clock.read(env.now))),
             store_id: node.runtime.store_id || node.is_relayed(),
-            beats: Beats::new(env.now),
+            heartbeats: Heartbeats::new(env.now),
             ..Runtime::default()
         };
         if !node.runtime.store_id {
@@ -122,7 +122,7 @@ impl Executor for EventLoop {
         match output {
             Output::Send { to, message } => env.send(id, &to, message),
             Output::Dial { addresses } => env.set_dialled(id, Lane::Main, &addresses),
-            Output::Beat(plan) => env.set_beats(id, *plan),
+            Output::Beat(plan) => env.set_heartbeats(id, *plan),
             Output::Credentials(credentials) => {
                 let cluster = credentials.map(|credentials| credentials.cluster);
                 if env.nodes[id].process.cluster != cluster {
@@ -148,7 +148,7 @@ impl Executor for EventLoop {
             1 => backlog.sort_by_key(|event| priority(event, 5)),
             _ => {}
         }
-        env.plan_beats(pid.node);
+        env.plan_heartbeats(pid.node);
         env.replay_backlog(pid, backlog);
         if env.is_living(pid) {
             env.set_timer(pid.node);

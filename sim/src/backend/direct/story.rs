@@ -208,11 +208,11 @@ impl Story {
         let Some(node) = self.node(address) else {
             return;
         };
-        let one = Side::of(node);
+        let side = Side::of(node);
         for other in self.world.paths.sides() {
-            if other != one && (other != Side::STORE || from_store) {
-                self.cut_side(one, other);
-                self.cut_side(other, one);
+            if other != side && (other != Side::STORE || from_store) {
+                self.cut_side(side, other);
+                self.cut_side(other, side);
             }
         }
     }
@@ -228,7 +228,7 @@ impl Story {
     /// Repairs every partition.
     pub fn heal(&mut self) {
         for (from, to) in std::mem::take(&mut self.cuts) {
-            self.world.paths.mend(from, to, false);
+            self.world.paths.repair(from, to, false);
         }
         self.world.paths_changed(PathChange::Repaired);
     }
@@ -320,8 +320,8 @@ impl Story {
     }
 
     /// Lets time pass until a condition holds; `false` if it does not within `limit`.
-    pub fn run_until(&mut self, bound: Duration, holds: impl Fn(&Self) -> bool) -> bool {
-        let until = self.world.now.after(bound);
+    pub fn run_until(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> bool {
+        let until = self.world.now.after(limit);
         loop {
             if holds(self) {
                 return true;

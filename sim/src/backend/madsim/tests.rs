@@ -113,18 +113,18 @@ fn the_simulated_store_passes_the_conformance_suite() {
 fn only_zookeeper_reads_records_that_were_never_there_together() {
     for (store, tears) in [("local", false), ("zookeeper", true)] {
         let torn = with_store(store, "", async |client| {
-            let one = Key::new("c/1/one");
+            let first = Key::new("c/1/one");
             let other = Key::new("c/1/other");
             let write = async {
                 for n in (0..300).map(|n| n.to_string()) {
                     let both = Transaction::new(TransactionId(n.clone()))
-                        .create(one.child(&n), "".into())
+                        .create(first.child(&n), "".into())
                         .create(other.child(&n), "".into());
                     client.commit(both).await;
                 }
             };
             let read = async {
-                let both = Query::default().with_folder(one.clone());
+                let both = Query::default().with_folder(first.clone());
                 let both = both.with_folder(other.clone());
                 let mut torn = false;
                 for _ in 0..300 {
@@ -132,7 +132,7 @@ fn only_zookeeper_reads_records_that_were_never_there_together() {
                         panic!("a store without faults responds");
                     };
                     let count = |folder| found.in_folder(folder).count();
-                    torn |= count(&one) != count(&other);
+                    torn |= count(&first) != count(&other);
                 }
                 torn
             };

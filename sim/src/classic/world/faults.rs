@@ -218,7 +218,7 @@ impl World<'_> {
         changes.retain(|undo| !is_chosen(undo));
         for undo in chosen {
             match undo {
-                Undo::Repair(from, to, refuses) => self.paths.mend(from, to, refuses),
+                Undo::Repair(from, to, refuses) => self.paths.repair(from, to, refuses),
                 Undo::Links => self.paths.better(index),
                 Undo::Resume(member) => self.resume(member),
                 Undo::Start(id) => self.start(id),

@@ -12,18 +12,18 @@ pub(crate) struct KnownJobs {
     pub(crate) taken: BTreeMap<String, JobId>,
     /// Jobs that are in progress, accepted or not. A client that has stopped waiting can still kill
     /// them.
-    going_on: BTreeMap<String, JobId>,
+    in_progress: BTreeMap<String, JobId>,
 }
 
 impl KnownJobs {
     /// Records the answer to the submission of the job with this name.
-    pub(crate) fn told(&mut self, name: &str, answer: &Answer) {
+    pub(crate) fn on_answer(&mut self, name: &str, answer: &Answer) {
         match answer {
             Answer::JobAccepted(job) | Answer::JobDone(job) => {
                 self.taken.insert(name.to_owned(), job.id.clone());
             }
             Answer::JobWaiting { job } => {
-                self.going_on.insert(name.to_owned(), job.clone());
+                self.in_progress.insert(name.to_owned(), job.clone());
             }
             _ => {}
         }
@@ -33,7 +33,7 @@ impl KnownJobs {
     pub(crate) fn asked_for(&self, what: &Request) -> Option<&JobId> {
         match what {
             Request::ReadJob { job } => self.taken.get(job),
-            Request::Kill { job } => self.taken.get(job).or_else(|| self.going_on.get(job)),
+            Request::Kill { job } => self.taken.get(job).or_else(|| self.in_progress.get(job)),
             _ => None,
         }
     }
@@ -47,7 +47,7 @@ mod tests {
     fn who_is_told_only_that_its_job_goes_on_can_kill_it() {
         let mut known = KnownJobs::default();
         let job = JobId::new("j");
-        known.told("a", &Answer::JobWaiting { job: job.clone() });
+        known.on_answer("a", &Answer::JobWaiting { job: job.clone() });
         let kill = Request::Kill { job: "a".into() };
         let read = Request::ReadJob { job: "a".into() };
         assert_eq!(known.asked_for(&kill), Some(&job));

@@ -107,11 +107,11 @@ fn index(id: RequestId) -> Option<usize> {
 fn uuid_v7(millis: u64, random: &mut Random) -> String {
     let high = (millis >> 16) & 0xffff_ffff;
     let low = millis & 0xffff;
-    let one = random.next();
-    let two = random.next();
-    let a = one & 0xfff;
-    let b = 0x8000 | (one >> 12) & 0x3fff;
-    let c = two & 0xffff_ffff_ffff;
+    let first = random.next();
+    let second = random.next();
+    let a = first & 0xfff;
+    let b = 0x8000 | (first >> 12) & 0x3fff;
+    let c = second & 0xffff_ffff_ffff;
     format!("{high:08x}-{low:04x}-7{a:03x}-{b:04x}-{c:012x}")
 }
 
@@ -139,9 +139,9 @@ fn name_of(context: &str, own: Option<&NewAdhoc>) -> String {
 /// the simulation has no attacker.
 fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
     let digest = |text: &str| {
-        let one = fnv(text);
-        let two = fnv(&format!("{text}\u{0}"));
-        format!("{:016x}{:016x}", Random::new(one).next(), two)
+        let first = fnv(text);
+        let second = fnv(&format!("{text}\u{0}"));
+        format!("{:016x}{:016x}", Random::new(first).next(), second)
     };
     RequestKey {
         digest: digest(&format!("{USER}\u{0}{route}\u{0}{key}")),
@@ -304,7 +304,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let creates = !matches!(ask.what, Request::DeleteContext { .. });
         let account = self.schedule.account(&options.user()).filter(|_| creates);
-        let command = command.map(|one| one.charged(account).pinned(self.pin(node, ask, options)));
+        let command = command.map(|command| command.charged(account));
+        let command = command.map(|command| command.pinned(self.pin(node, ask, options)));
         let errors = options.callback;
         let needs_task = job.is_some() && (errors.is_some() || options.binary.is_some());
         let event = match command.map(Box::new) {
@@ -361,8 +362,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if let Request::CreateContext { context } = what {
             self.clients.creating.insert(request, context.clone());
         }
-        let bound = self.nodes[node].config.times().client_deadline;
-        let deadline = self.now.after(bound);
+        let limit = self.nodes[node].config.times().client_deadline;
+        let deadline = self.now.after(limit);
         self.queue.push(deadline, Event::Deadline(request));
         let observation = Observation::Asked {
             node,
@@ -399,7 +400,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let pid = asked.pid;
         let names = asked.names.clone();
         if let (Some(name), Some(answer)) = (names, answer) {
-            self.clients.jobs.told(&name, answer);
+            self.clients.jobs.on_answer(&name, answer);
         }
         if let Some(Answer::Call(CallOutcome::ContextCreated { context })) = answer
             && let Some(name) = self.clients.creating.get(&request)
@@ -423,7 +424,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for number in 1..=self.clients.requests.len() as u64 {
             let request = RequestId(number);
             let held = self.clients.request(request);
-            if held.is_some_and(|one| one.pid == pid && !one.is_over)
+            if held.is_some_and(|held| held.pid == pid && !held.is_over)
                 && !self.executor.answers_request(request)
             {
                 self.answered(request, answer);
@@ -457,19 +458,19 @@ mod tests {
     fn ids_carry_their_hour_and_differ() {
         let mut random = Random::new(1);
         let millis = EPOCH_MS + 3_600_000;
-        let one = uuid_v7(millis, &mut random);
-        let two = uuid_v7(millis, &mut random);
-        assert_ne!(one, two);
-        assert_eq!(hour_of(&one), Some(millis / 3_600_000));
+        let first = uuid_v7(millis, &mut random);
+        let second = uuid_v7(millis, &mut random);
+        assert_ne!(first, second);
+        assert_eq!(hour_of(&first), Some(millis / 3_600_000));
     }
 
     #[test]
     fn equal_requests_have_equal_digests_and_others_do_not() {
-        let one = key_of("k", "POST /jobs", "a");
-        assert_eq!(one, key_of("k", "POST /jobs", "a"));
+        let first = key_of("k", "POST /jobs", "a");
+        assert_eq!(first, key_of("k", "POST /jobs", "a"));
         let other = key_of("k", "POST /jobs", "b");
-        assert_eq!(one.digest, other.digest);
-        assert_ne!(one.request, other.request);
-        assert_ne!(one.digest, key_of("l", "POST /jobs", "a").digest);
+        assert_eq!(first.digest, other.digest);
+        assert_ne!(first.request, other.request);
+        assert_ne!(first.digest, key_of("l", "POST /jobs", "a").digest);
     }
 }

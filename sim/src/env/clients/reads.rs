@@ -32,7 +32,9 @@ enum Next {
 
 pub(super) fn record<T: Record>(found: &Snapshot, key: &Key) -> Option<T> {
     let stored = found.records.get(key)?;
-    decode(key, "a record", stored).ok().map(|one| one.value)
+    decode(key, "a record", stored)
+        .ok()
+        .map(|record| record.value)
 }
 
 impl PendingRead {
@@ -82,8 +84,11 @@ impl PendingRead {
                 let live = layout.context_name(name);
                 let last = layout.last_context(name);
                 let named = [&live, &last].map(|key| record::<NameRecord>(found, key));
-                let all: Vec<ContextId> =
-                    named.into_iter().flatten().map(|one| one.context).collect();
+                let all: Vec<ContextId> = named
+                    .into_iter()
+                    .flatten()
+                    .map(|record| record.context)
+                    .collect();
                 if all.is_empty() {
                     return Next::Found(live, None);
                 }

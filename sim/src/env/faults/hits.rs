@@ -44,7 +44,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// The nodes that a topology isolates or puts on a side. A bridge's middle is not among them.
     fn named_by(&self, topology: &Topology) -> Vec<NodeId> {
         let named: Vec<Target> = match topology {
-            Topology::Bridge(one, _, other) => one.iter().chain(other).cloned().collect(),
+            Topology::Bridge(left, _, right) => left.iter().chain(right).cloned().collect(),
             Topology::MajoritiesRing => {
                 return self.nodes.servers().map(|node| node.id).collect();
             }

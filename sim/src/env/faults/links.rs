@@ -86,7 +86,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         self.active[number].undo.retain(|undo| match undo {
             Undo::Repair(from, to, refuses) if *from == target || *to == target => {
-                self.paths.mend(*from, *to, *refuses);
+                self.paths.repair(*from, *to, *refuses);
                 false
             }
             _ => true,

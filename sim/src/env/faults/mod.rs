@@ -35,13 +35,13 @@ enum Undo {
     Damage,
     Launches,
     Manager,
-    HeedTerm(AttemptId),
+    HandleTerm(AttemptId),
     WakeMachine(Side),
 }
 
 /// The state of one fault of the schedule.
 #[derive(Debug, Default)]
-pub(super) struct Active {
+pub(super) struct FaultState {
     is_on: bool,
     undo: Vec<Undo>,
     /// Outputs that a crash point delays until the fault ends.
@@ -237,7 +237,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     if let Some(engine) = &mut self.hosts[attempt].engine {
                         engine.ignores_term = true;
                     }
-                    self.undo_later(number, Undo::HeedTerm(attempt));
+                    self.undo_later(number, Undo::HandleTerm(attempt));
                 }
             }
             FaultKind::PidReused { .. } => {
@@ -336,7 +336,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for undo in std::mem::take(&mut self.active[number].undo) {
             repaired |= matches!(undo, Undo::Repair(..) | Undo::WakeMachine(_) | Undo::Store);
             match undo {
-                Undo::Repair(from, to, refuses) => self.paths.mend(from, to, refuses),
+                Undo::Repair(from, to, refuses) => self.paths.repair(from, to, refuses),
                 Undo::WakeMachine(side) => self.paths.sleep(side, false),
                 Undo::Links => {
                     self.paths.better(number);
@@ -350,7 +350,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 Undo::Damage => self.begin_repair(),
                 Undo::Launches => self.launch_faults.retain(|(fault, ..)| *fault != number),
                 Undo::Manager => self.repair_manager(number),
-                Undo::HeedTerm(attempt) => self.hosts[attempt].ignores_term = false,
+                Undo::HandleTerm(attempt) => self.hosts[attempt].ignores_term = false,
             }
         }
         if repaired {

@@ -57,12 +57,22 @@ impl ManagedApplication {
 
 impl Manager {
     pub(super) fn current_applications(&self, now: Time) -> Vec<Application> {
-        let listed = self.applications.iter().enumerate().filter(|(_, one)| {
-            one.listed_from
-                .is_some_and(|from| self.shows(one.tag, from, now))
-        });
-        let entry = |(index, one): (usize, &ManagedApplication)| {
-            Application::new(index.to_string(), one.tag, one.state(), String::new())
+        let listed = self
+            .applications
+            .iter()
+            .enumerate()
+            .filter(|(_, application)| {
+                application
+                    .listed_from
+                    .is_some_and(|from| self.shows(application.tag, from, now))
+            });
+        let entry = |(index, application): (usize, &ManagedApplication)| {
+            Application::new(
+                index.to_string(),
+                application.tag,
+                application.state(),
+                String::new(),
+            )
         };
         listed.map(entry).collect()
     }

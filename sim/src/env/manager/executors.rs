@@ -26,18 +26,28 @@ fn id_of(tag: Tag) -> String {
 
 impl Manager {
     pub(super) fn current_executors(&self, now: Time) -> Vec<Executors> {
-        let is_shown = |one: &&ManagedExecutors| {
-            one.listed_from
-                .is_some_and(|from| self.shows(one.tag, from, now))
+        let is_shown = |executors: &&ManagedExecutors| {
+            executors
+                .listed_from
+                .is_some_and(|from| self.shows(executors.tag, from, now))
         };
-        let entry = |one: &ManagedExecutors| {
-            let state = match (self.has_lost(one.worker), one.is_alive, one.is_ending) {
+        let entry = |executors: &ManagedExecutors| {
+            let state = match (
+                self.has_lost(executors.worker),
+                executors.is_alive,
+                executors.is_ending,
+            ) {
                 (true, ..) => ExecutorState::Lost,
                 (_, false, _) => ExecutorState::Gone,
                 (.., true) => ExecutorState::Ending,
                 (.., false) => ExecutorState::Running,
             };
-            Executors::new(id_of(one.tag), Some(one.tag), state, String::new())
+            Executors::new(
+                id_of(executors.tag),
+                Some(executors.tag),
+                state,
+                String::new(),
+            )
         };
         self.executors.iter().filter(is_shown).map(entry).collect()
     }
@@ -83,7 +93,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         let manager = self.manager();
-        let index = manager.executors.iter().position(|one| one.tag == tag);
+        let index = manager
+            .executors
+            .iter()
+            .position(|executors| executors.tag == tag);
         if let Some(index) = index.filter(|_| manager.random.permille(500)) {
             self.plan_manager((1, 2_000), ManagerEvent::ExecutorsExit(index));
         }
@@ -93,21 +106,21 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(in crate::env) fn list_executors(&mut self, earlier: &Earlier) -> Option<Vec<Executors>> {
         let now = self.now;
         let mut listed = self.manager().listed_executors(now)?;
-        for one in self.manager.iter().flat_map(|manager| &manager.executors) {
-            if one.is_alive && !listed.iter().any(|shown| shown.tag == Some(one.tag)) {
-                let driver = one.tag.driver();
+        for executors in self.manager.iter().flat_map(|manager| &manager.executors) {
+            if executors.is_alive && !listed.iter().any(|shown| shown.tag == Some(executors.tag)) {
+                let driver = executors.tag.driver();
                 self.sink
                     .task_seen(now, &TaskObservation::ExecutorsHidden { driver });
             }
         }
-        listed.extend(earlier.missing_from(listed.iter().map(|one| one.id.as_str())));
+        listed.extend(earlier.missing_from(listed.iter().map(|executors| executors.id.as_str())));
         Some(listed)
     }
 
     pub(in crate::env) fn list_remains(&mut self) -> Vec<Executors> {
         let now = self.now;
         let mut listed = self.manager().listed_executors(now).unwrap_or_default();
-        listed.retain(|one| one.state == ExecutorState::Running);
+        listed.retain(|executors| executors.state == ExecutorState::Running);
         listed
     }
 
@@ -116,7 +129,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let index = manager
             .executors
             .iter()
-            .position(|one| Some(one.tag) == listed.tag);
+            .position(|executors| Some(executors.tag) == listed.tag);
         let index = index.filter(|index| !manager.has_lost(manager.executors[*index].worker));
         if let Some(index) = index.filter(|_| manager.responds()) {
             manager.executors[index].is_ending = true;

@@ -23,10 +23,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
             );
         }
         // A worker with a driver, if there is one.
-        let mut running = manager.applications.iter().filter(|one| !one.has_exited);
+        let mut running = manager
+            .applications
+            .iter()
+            .filter(|application| !application.has_exited);
         let busy = running
-            .rfind(|one| one.worker.is_some())
-            .and_then(|one| one.worker);
+            .rfind(|application| application.worker.is_some())
+            .and_then(|application| application.worker);
         let worker = busy
             .or(manager.choose_worker())
             .unwrap_or(manager.workers[0]);
@@ -35,8 +38,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             let there = manager
                 .applications
                 .iter_mut()
-                .filter(|one| one.worker == Some(worker));
-            there.for_each(|one| one.is_lost |= !one.has_exited);
+                .filter(|application| application.worker == Some(worker));
+            there.for_each(|application| application.is_lost |= !application.has_exited);
         }
         if fault == ManagerFault::WorkerCrash {
             self.clear_worker(worker);
@@ -82,17 +85,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for index in 0..self.manager().applications.len() {
             let manager = self.manager();
             let registered = now.after(manager.random.up_to(REGISTERS_WITHIN));
-            let one = &mut manager.applications[index];
-            let is_running = one.worker.is_some() && !one.has_exited && !one.is_copy;
-            one.listed_from = is_running.then_some(registered);
+            let application = &mut manager.applications[index];
+            let is_running =
+                application.worker.is_some() && !application.has_exited && !application.is_copy;
+            application.listed_from = is_running.then_some(registered);
             if !is_running {
                 self.jvm_exits(index);
             }
         }
         let manager = self.manager();
-        for one in &mut manager.executors {
+        for executors in &mut manager.executors {
             let registered = now.after(manager.random.up_to(REGISTERS_WITHIN));
-            one.listed_from = one.is_alive.then_some(registered);
+            executors.listed_from = executors.is_alive.then_some(registered);
         }
     }
 }

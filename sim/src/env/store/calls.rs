@@ -27,7 +27,7 @@ const RESENT_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// It is carried out, and answered.
-    Told,
+    Answered,
     /// It is carried out, and its answer is lost.
     Lost,
     /// It is carried out long after its sender timed out.
@@ -39,7 +39,7 @@ enum Fate {
 impl<X: Executor, S: Sink> Env<X, S> {
     /// The paths of a process to the store and back.
     fn store_paths(&self, id: NodeId) -> (Path, Path) {
-        match self.store.away(id) {
+        match self.store.outage(id) {
             Some(true) => (Path::Refuses, Path::Drops),
             Some(false) => (Path::Drops, Path::Drops),
             None => {
@@ -112,7 +112,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return false;
         };
         // The pause does not exceed the call's timeout.
-        let left = call.sent.after(self.bound(call)).since(self.now);
+        let left = call.sent.after(self.timeout_of(call)).since(self.now);
         let slow = self.store.slow(call.pid.node).min(left);
         let random = &mut self.nodes[call.pid.node].random.store;
         let Some((first, rest)) = torn(self.store.profile, query, random) else {
@@ -150,8 +150,8 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             Path::Refuses => self.refused(&call),
             Path::Open => match self.fate(&call) {
-                Fate::Told if self.tears(&call) => {}
-                Fate::Told => self.work(&call),
+                Fate::Answered if self.tears(&call) => {}
+                Fate::Answered => self.work(&call),
                 Fate::Lost => self.work(&StoreCall {
                     answer_lost: true,
                     ..call
@@ -160,7 +160,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 Fate::Late => {
                     self.time_out(&call);
                     let after = self.nodes[id].random.store.micros(100, 3_000_000);
-                    let at = call.sent.after(self.bound(&call)).after(after);
+                    let at = call.sent.after(self.timeout_of(&call)).after(after);
                     let late = StoreCall {
                         is_late: true,
                         ..call
@@ -175,18 +175,18 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// Of the commits that lose their response, some are carried out late and some never.
     fn fate(&mut self, call: &StoreCall) -> Fate {
         if !matches!(call.what, Call::Commit(..)) {
-            return Fate::Told;
+            return Fate::Answered;
         }
         let id = call.pid.node;
         if self.store.loses_commits(id) {
             return Fate::Never;
         }
         if call.is_late {
-            return Fate::Told;
+            return Fate::Answered;
         }
         let random = &mut self.nodes[id].random.store;
         if !self.store.loses_answer(id, random) {
-            Fate::Told
+            Fate::Answered
         } else {
             match random.below(4) {
                 0 => Fate::Never,
@@ -196,7 +196,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
     }
 
-    pub(super) fn bound(&self, call: &StoreCall) -> Duration {
+    pub(super) fn timeout_of(&self, call: &StoreCall) -> Duration {
         match call.what {
             Call::Client(..) => READ_DEADLINE,
             Call::Commit(..) | Call::Read(..) | Call::Rest(..) => {
@@ -209,13 +209,13 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let id = call.pid.node;
         let lost = call.answer_lost || call.is_late;
         let slow = self.store.slow(id);
-        let bound = call.sent.after(self.bound(call));
+        let deadline = call.sent.after(self.timeout_of(call));
         let mut last = self.nodes[id].answers_arrive;
         let random = &mut self.nodes[id].random.store;
         let delay = slow / 2 + self.store_distance.one_way(self.now, random);
         let at = self.store.arrives(self.now.after(delay), &mut last, random);
-        let told = !lost && at <= bound && self.store_paths(id).1 == Path::Open;
-        if told {
+        let is_answered = !lost && at <= deadline && self.store_paths(id).1 == Path::Open;
+        if is_answered {
             // A lost response does not delay later ones.
             self.nodes[id].answers_arrive = last;
         }
@@ -230,7 +230,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                     by: &call.by,
                     transaction,
                     outcome: &outcome,
-                    told,
+                    told: is_answered,
                     changed: &changed,
                     store: &self.store.model,
                     stamp,
@@ -260,7 +260,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 Event::ClientRead(call.pid, call.sent, *request, Box::new(outcome))
             }
         };
-        if told {
+        if is_answered {
             self.queue.push(at, answer);
         } else if !call.is_late {
             self.time_out(call);
@@ -272,7 +272,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         if call.is_late {
             return;
         }
-        let at = call.sent.after(self.bound(call)).max(self.now);
+        let at = call.sent.after(self.timeout_of(call)).max(self.now);
 
         self.respond(call, at, CommitOutcome::Unknown, timed_out());
     }
@@ -331,7 +331,11 @@ impl<X: Executor, S: Sink> Env<X, S> {
         for id in self.nodes.ids() {
             if !self.store_is_open(id) {
                 let now = self.now;
-                self.nodes[id].process.watch.cut_since.get_or_insert(now);
+                self.nodes[id]
+                    .process
+                    .watch
+                    .unreachable_since
+                    .get_or_insert(now);
             }
         }
     }
@@ -340,7 +344,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     /// retransmitted.
     pub(crate) fn resume_store_sessions(&mut self) {
         for id in self.nodes.ids() {
-            if self.store_is_open(id) && self.nodes[id].process.watch.cut_since.is_some() {
+            if self.store_is_open(id) && self.nodes[id].process.watch.unreachable_since.is_some() {
                 self.resume_watch(id);
             }
         }
@@ -355,7 +359,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             } else if self.nodes[id].random.store.below(2) == 0 {
                 let pause = self.nodes[id].random.store.micros(100, 400_000);
                 let late = StoreCall {
-                    is_late: now.since(call.sent) > self.bound(&call),
+                    is_late: now.since(call.sent) > self.timeout_of(&call),
                     ..call
                 };
                 self.queue

@@ -53,7 +53,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let queue = self.store_queue.as_mut()?;
         let cost = queue.cost(&call.what, &self.store.model);
         if !is_open {
-            if self.store.away(node) == Some(false) {
+            if self.store.outage(node) == Some(false) {
                 queue.backlog += cost;
             }
             return Some(call);
@@ -67,7 +67,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
 
     /// Lets a call reach the store at that time. A commit does so also if nobody waits for it any more.
     pub(super) fn deliver_at(&mut self, at: Time, mut call: StoreCall) {
-        if at > call.sent.after(self.bound(&call)) {
+        if at > call.sent.after(self.timeout_of(&call)) {
             self.time_out(&call);
             if !matches!(call.what, Call::Commit(..)) {
                 return;

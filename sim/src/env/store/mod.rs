@@ -103,7 +103,7 @@ pub(crate) struct Watch {
     /// Whether the watch is set.
     pub(crate) is_set: bool,
     /// Since when the store is unreachable.
-    pub(crate) cut_since: Option<Time>,
+    pub(crate) unreachable_since: Option<Time>,
     /// Notifications held back meanwhile.
     pub(crate) held: Vec<Rc<BTreeSet<Key>>>,
     /// When the last event arrives: they keep their order.
@@ -116,7 +116,7 @@ impl Watch {
     pub(crate) const fn new(now: Time) -> Self {
         Self {
             is_set: false,
-            cut_since: None,
+            unreachable_since: None,
             held: Vec::new(),
             arrives: now,
             merging: Vec::new(),
@@ -239,8 +239,8 @@ impl SimStore {
         if !query.folders.is_empty() || !query.pages.is_empty() {
             return self.model.read(query, stamp);
         }
-        let known = self.answers.iter().find(|one| one.keys == query.keys);
-        let known = known.map(|one| one.records.clone());
+        let known = self.answers.iter().find(|cached| cached.keys == query.keys);
+        let known = known.map(|cached| cached.records.clone());
         let records = known.unwrap_or_else(|| {
             let records = self.model.read(query, stamp).records;
             if self.answers.len() < ANSWERS_MAX {
@@ -297,7 +297,7 @@ impl SimStore {
     }
 
     /// If the store is unavailable to this node: whether it refuses connections.
-    pub(crate) fn away(&self, node: NodeId) -> Option<bool> {
+    pub(crate) fn outage(&self, node: NodeId) -> Option<bool> {
         let outages = self.faults_of(node).filter_map(|fault| match fault {
             StoreFault::Unavailable { refuses } => Some(*refuses),
             _ => None,

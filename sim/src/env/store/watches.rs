@@ -30,10 +30,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
             if !node.is_alive() || !node.process.watch.is_set {
                 continue;
             }
-            let open = self.store.away(id).is_none()
+            let open = self.store.outage(id).is_none()
                 && self.paths.path(Side::STORE, Side::of(id)) == Path::Open;
-            if !open || node.process.watch.cut_since.is_some() {
-                node.process.watch.cut_since.get_or_insert(self.now);
+            if !open || node.process.watch.unreachable_since.is_some() {
+                node.process.watch.unreachable_since.get_or_insert(self.now);
                 if node.process.watch.held.len() < HELD_MAX {
                     node.process.watch.held.push(changed.clone());
                 }
@@ -47,7 +47,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let later = node.random.store.micros(1_000, 300_000);
                 let fresh = changed
                     .iter()
-                    .filter(|key| node.heeds(key) && !node.process.watch.merging.contains(key));
+                    .filter(|key| node.watches(key) && !node.process.watch.merging.contains(key));
                 let fresh: BTreeSet<Key> = fresh.cloned().collect();
                 if fresh.is_empty() {
                     continue;
@@ -59,7 +59,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             }
             let at = self.now.after(takes).max(node.process.watch.arrives);
             node.process.watch.arrives = at;
-            if changed.iter().any(|key| node.heeds(key)) {
+            if changed.iter().any(|key| node.watches(key)) {
                 let event = Event::Changes(node.pid, changed.clone());
                 self.queue.push(at, event);
             }
@@ -79,7 +79,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             if !self.is_living(pid) {
                 return;
             }
-            if self.nodes[pid.node].heeds(key) {
+            if self.nodes[pid.node].watches(key) {
                 self.callback_changed(pid, key);
                 let change = Change::Record(key.clone());
                 self.notify_reconciler(pid, &change);
@@ -118,7 +118,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         node.process.watch.is_set = false;
         node.process.watch.held.clear();
-        node.process.watch.cut_since = None;
+        node.process.watch.unreachable_since = None;
         let pause = node.random.store.micros(50_000, 1_500_000);
         let pid = node.pid;
         self.queue.push(self.now.after(pause), Event::Watch(pid));
@@ -132,7 +132,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         };
         let now = self.now;
         let node = &mut self.nodes[id];
-        let Some(since) = node.process.watch.cut_since.take() else {
+        let Some(since) = node.process.watch.unreachable_since.take() else {
             return;
         };
         if !node.is_alive() || !node.process.watch.is_set {

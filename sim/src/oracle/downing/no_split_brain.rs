@@ -22,12 +22,12 @@ use std::time::Duration;
 const NAME: &str = "no_split_brain";
 /// A member reads the records on every change and twice a second, and exits on reading its removal.
 /// This covers three store operations, with slack.
-pub(super) const BOUND: Duration = Duration::from_secs(5);
+pub(super) const EXIT_LIMIT: Duration = Duration::from_secs(5);
 
 /// The oracle `no_split_brain`.
 #[derive(Debug, Default)]
 pub(crate) struct NoSplitBrain {
-    left_out: BTreeMap<Incarnation, Time>,
+    downed: BTreeMap<Incarnation, Time>,
 }
 
 impl Oracle for NoSplitBrain {
@@ -44,30 +44,30 @@ impl Oracle for NoSplitBrain {
             Observation::Store(written) if !facts.changes.is_empty() => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change {
-                        self.succeeds(at, written.by, step, facts)?;
+                        self.check_roster(at, written.by, step, facts)?;
                     }
                 }
-                Self::decides(at, written.by, facts)
+                Self::check_writer(at, written.by, facts)
             }
-            Observation::Views { .. } => self.ends(at, facts),
+            Observation::Views { .. } => self.check_exits(at, facts),
             _ => Ok(()),
         }
     }
 }
 
 impl NoSplitBrain {
-    fn succeeds(
+    fn check_roster(
         &mut self,
         at: Time,
         by: &Identity,
         step: &Transition<ClusterRecord>,
         facts: &Facts,
     ) -> CheckResult {
-        let Some(new) = step.now().map(|one| &one.roster) else {
+        let Some(new) = step.now().map(|cluster| &cluster.roster) else {
             return Ok(());
         };
         let nobody = Roster::default();
-        let old = step.was().map_or(&nobody, |one| &one.roster);
+        let old = step.was().map_or(&nobody, |cluster| &cluster.roster);
         let name = facts.name(by);
         ensure!(
             NAME,
@@ -78,7 +78,7 @@ impl NoSplitBrain {
             new.generation,
             old.generation
         );
-        let addresses: BTreeSet<_> = new.listed.iter().map(|one| &one.address).collect();
+        let addresses: BTreeSet<_> = new.listed.iter().map(|member| &member.address).collect();
         ensure!(
             NAME,
             at,
@@ -103,13 +103,13 @@ impl NoSplitBrain {
             "{name} downed the singleton holder {} without taking the singleton over",
             or_none(holder)
         );
-        for gone in old.listed.iter().filter(|one| !new.lists(one)) {
-            self.left_out.insert(gone.incarnation, at);
+        for gone in old.listed.iter().filter(|member| !new.lists(member)) {
+            self.downed.insert(gone.incarnation, at);
         }
         Ok(())
     }
 
-    fn decides(at: Time, by: &Identity, facts: &Facts) -> CheckResult {
+    fn check_writer(at: Time, by: &Identity, facts: &Facts) -> CheckResult {
         let is_server = facts
             .process(by.incarnation)
             .is_some_and(|process| process.role == Role::Server);
@@ -119,7 +119,7 @@ impl NoSplitBrain {
         let decides = facts
             .changes
             .iter()
-            .any(|one| authority(one) > Authority::Nothing);
+            .any(|change| authority(change) > Authority::Nothing);
         // A leaving server removes itself, and its last writes may follow.
         let leaves = facts
             .records
@@ -138,25 +138,25 @@ impl NoSplitBrain {
         Ok(())
     }
 
-    fn ends(&mut self, at: Time, facts: &Facts) -> CheckResult {
-        self.left_out.retain(|incarnation, since| {
+    fn check_exits(&mut self, at: Time, facts: &Facts) -> CheckResult {
+        self.downed.retain(|incarnation, since| {
             let process = facts.process(*incarnation);
             let ended = process.and_then(|process| process.ended);
             // Most exit before the next sample.
-            if ended.is_some_and(|ended| ended > *since && ended.since(*since) <= BOUND) {
+            if ended.is_some_and(|ended| ended > *since && ended.since(*since) <= EXIT_LIMIT) {
                 judged!(NAME, "does not end");
             }
             process.is_some_and(|process| process.is_alive())
         });
-        for (incarnation, since) in &self.left_out {
+        for (incarnation, since) in &self.downed {
             let Some(process) = facts.process(*incarnation) else {
                 continue;
             };
             ensure_unless!(
-                !facts.sound(process.node, BOUND),
+                !facts.sound(process.node, EXIT_LIMIT),
                 NAME,
                 at,
-                at.since(*since) <= BOUND,
+                at.since(*since) <= EXIT_LIMIT,
                 "does not end",
                 "{} was downed {:.3?} ago and is still running",
                 process.name,
@@ -169,9 +169,21 @@ impl NoSplitBrain {
 
 /// Checks that `new` may follow `old`. A roster of its writer alone is exempt (F4).
 fn successor(at: Time, by: &str, old: &Roster, new: &Roster) -> CheckResult {
-    let joins: Vec<&Identity> = new.listed.iter().filter(|one| !old.lists(one)).collect();
-    let kept: Vec<&Identity> = new.listed.iter().filter(|one| old.lists(one)).collect();
-    let order: Vec<&Identity> = old.listed.iter().filter(|one| new.lists(one)).collect();
+    let joins: Vec<&Identity> = new
+        .listed
+        .iter()
+        .filter(|member| !old.lists(member))
+        .collect();
+    let kept: Vec<&Identity> = new
+        .listed
+        .iter()
+        .filter(|member| old.lists(member))
+        .collect();
+    let order: Vec<&Identity> = old
+        .listed
+        .iter()
+        .filter(|member| new.lists(member))
+        .collect();
     let youngest = new.listed.iter().rev().take(joins.len()).rev();
     ensure!(
         NAME,
@@ -182,11 +194,11 @@ fn successor(at: Time, by: &str, old: &Roster, new: &Roster) -> CheckResult {
         list(&old.listed),
         list(&new.listed)
     );
-    let replaced = |one: &Identity| joins.iter().any(|join| join.address == one.address);
+    let replaced = |member: &Identity| joins.iter().any(|join| join.address == member.address);
     let lost: Vec<_> = old
         .listed
         .iter()
-        .filter(|one| !new.lists(one) && !replaced(one))
+        .filter(|member| !new.lists(member) && !replaced(member))
         .collect();
     ensure!(
         NAME,
@@ -214,9 +226,9 @@ mod tests {
     #[test]
     fn joins_downings_and_new_bootstraps_are_valid_successors() {
         let mut history = cluster();
-        let listed = vec![server(1, 1), server(3, 1), server(2, 2)];
+        let members = vec![server(1, 1), server(3, 1), server(2, 2)];
         history.dies(&server(2, 1)).begins(2, 2);
-        history.rosters(&server(1, 1), 4, listed);
+        history.rosters(&server(1, 1), 4, members);
         history.rosters(&server(1, 1), 5, vec![server(1, 1), server(3, 1)]);
         history.dies(&server(2, 2)).wait(10_000).looks();
         assert_eq!(history.verdict(), Ok(()));
@@ -224,21 +236,21 @@ mod tests {
 
     #[test]
     fn a_skipped_generation_a_new_order_and_a_server_out_of_nowhere_are_violations() {
-        let one = server(1, 1);
+        let first = server(1, 1);
         let two = server(2, 1);
         let three = server(3, 1);
-        for (generation, listed, rule) in [
-            (5, vec![one.clone(), two.clone()], "generation"),
-            (4, vec![two.clone(), one.clone(), three.clone()], "order"),
+        for (generation, members, rule) in [
+            (5, vec![first.clone(), two.clone()], "generation"),
+            (4, vec![two.clone(), first.clone(), three.clone()], "order"),
             (
                 4,
-                vec![one.clone(), two.clone(), server(3, 2), three],
+                vec![first.clone(), two.clone(), server(3, 2), three],
                 "twice",
             ),
-            (4, vec![one.clone(), server(3, 2)], "mixed"),
+            (4, vec![first.clone(), server(3, 2)], "mixed"),
         ] {
             let mut history = cluster();
-            history.rosters(&one, generation, listed);
+            history.rosters(&first, generation, members);
             assert_eq!(history.fails(), format!("no_split_brain/{rule}"));
         }
     }

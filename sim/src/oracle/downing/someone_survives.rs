@@ -26,7 +26,7 @@ pub(crate) struct SomeoneSurvives {
     /// The faults that have started: their index, and how many nodes each hit.
     begun: Vec<(usize, usize)>,
     /// The downed servers by name, since one that rejoins may be downed again.
-    left_out: BTreeSet<String>,
+    downed: BTreeSet<String>,
     /// Members were removed from a roster in which the strategies may let a lone server win.
     lone_may_win: bool,
 }
@@ -52,10 +52,10 @@ impl Oracle for SomeoneSurvives {
                 if process.is_some_and(|process| process.role == Role::Server)
                     && matches!(how, Ended::Stopped(StopReason::LeftOut { .. }))
                 {
-                    self.left_out.insert(facts.name(identity));
+                    self.downed.insert(facts.name(identity));
                 }
             }
-            Observation::Views { .. } => self.ends(at, facts)?,
+            Observation::Views { .. } => self.check_survivors(at, facts)?,
             Observation::Store(written) => {
                 for change in &facts.changes {
                     if let Change::Cluster(step) = change
@@ -64,18 +64,19 @@ impl Oracle for SomeoneSurvives {
                         let members = old.roster.listed.len();
                         self.lone_may_win |= new.roster.listed.len() < members
                             && !facts.strategies.spare_the_rest(&old.roster);
-                        let is_alive =
-                            |one| facts.process(one).is_some_and(|process| process.is_alive());
+                        let is_alive = |incarnation| {
+                            facts
+                                .process(incarnation)
+                                .is_some_and(|process| process.is_alive())
+                        };
                         let someone = new
                             .roster
                             .listed
                             .iter()
-                            .any(|one| is_alive(one.incarnation));
-                        let others = old
-                            .roster
-                            .listed
-                            .iter()
-                            .any(|one| !new.roster.lists(one) && is_alive(one.incarnation));
+                            .any(|member| is_alive(member.incarnation));
+                        let others = old.roster.listed.iter().any(|member| {
+                            !new.roster.lists(member) && is_alive(member.incarnation)
+                        });
                         // A leaving server removes itself, whoever remains.
                         let last = facts.leaves(written.by.incarnation);
                         ensure_unless!(
@@ -99,7 +100,7 @@ impl Oracle for SomeoneSurvives {
 }
 
 impl SomeoneSurvives {
-    fn ends(&self, at: Time, facts: &Facts) -> CheckResult {
+    fn check_survivors(&self, at: Time, facts: &Facts) -> CheckResult {
         let [(index, hits)] = self.begun.as_slice() else {
             if !self.begun.is_empty() {
                 excused!(NAME, "two for one", "all ended");
@@ -114,10 +115,10 @@ impl SomeoneSurvives {
             !yields || !is_small(kind, *hits),
             NAME,
             at,
-            self.left_out.len() <= 1,
+            self.downed.len() <= 1,
             "two for one",
             "fault {index} hit only one server or link, but {} were downed",
-            list(&self.left_out)
+            list(&self.downed)
         );
         let ended: BTreeSet<_> = facts
             .processes()
@@ -182,7 +183,7 @@ mod tests {
         History::cluster(SomeoneSurvives::default(), vec![cut.clone(), cut])
     }
 
-    fn left_out(history: &mut History, who: &Identity) {
+    fn downed(history: &mut History, who: &Identity) {
         let generation = Generation(4);
         history.ends(who, &Ended::Stopped(StopReason::LeftOut { generation }));
     }
@@ -191,9 +192,9 @@ mod tests {
     fn one_bad_link_may_end_one_server_but_not_two() {
         let mut history = cluster();
         history.fault(0, true, &[1, 3]);
-        left_out(&mut history, &server(3, 1));
+        downed(&mut history, &server(3, 1));
         assert_eq!(history.verdict(), Ok(()));
-        left_out(&mut history, &server(1, 1));
+        downed(&mut history, &server(1, 1));
         history.looks();
         assert_eq!(history.fails(), "someone_survives/two for one");
     }
@@ -201,10 +202,10 @@ mod tests {
     #[test]
     fn one_fault_does_not_end_every_server_unless_it_is_about_all() {
         let all = FaultKind::CrashAll { drivers: false };
-        let one = FaultKind::Crash {
+        let first = FaultKind::Crash {
             target: Target::Oldest,
         };
-        for (fault, good) in [(all, true), (one, false)] {
+        for (fault, good) in [(all, true), (first, false)] {
             let mut history = History::cluster(SomeoneSurvives::default(), vec![fault]);
             history.fault(0, true, &[1]);
             for number in 1..=3 {
@@ -217,7 +218,10 @@ mod tests {
                 "someone_survives/all ended"
             };
             let found = history.verdict().err();
-            assert_eq!(found.map_or(String::new(), |one| one.fingerprint), ended);
+            assert_eq!(
+                found.map_or(String::new(), |violation| violation.fingerprint),
+                ended
+            );
         }
     }
 
@@ -225,9 +229,9 @@ mod tests {
     fn a_server_that_rejoins_may_be_downed_again() {
         let mut history = cluster();
         history.fault(0, true, &[1, 3]);
-        left_out(&mut history, &server(3, 1));
+        downed(&mut history, &server(3, 1));
         history.begins(3, 2);
-        left_out(&mut history, &server(3, 2));
+        downed(&mut history, &server(3, 2));
         history.looks();
         assert_eq!(history.verdict(), Ok(()));
     }
@@ -247,8 +251,8 @@ mod tests {
             };
             let mut history = History::cluster(SomeoneSurvives::default(), vec![flap]);
             history.fault(0, true, &[1]);
-            left_out(&mut history, &server(1, 1));
-            left_out(&mut history, &server(3, 1));
+            downed(&mut history, &server(1, 1));
+            downed(&mut history, &server(3, 1));
             history.looks();
             assert_eq!(history.verdict().is_ok(), good);
         }
@@ -258,8 +262,8 @@ mod tests {
     fn nothing_is_checked_after_a_second_fault() {
         let mut history = cluster();
         history.fault(0, true, &[1, 3]).fault(1, true, &[1, 3]);
-        left_out(&mut history, &server(3, 1));
-        left_out(&mut history, &server(1, 1));
+        downed(&mut history, &server(3, 1));
+        downed(&mut history, &server(1, 1));
         history.looks();
         assert_eq!(history.verdict(), Ok(()));
     }

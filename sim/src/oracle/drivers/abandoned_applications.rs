@@ -31,7 +31,7 @@ pub(crate) struct AbandonedApplications {
     /// What is alive at the manager: a driver's "application" and its "executors".
     alive: BTreeSet<(Incarnation, &'static str)>,
     /// One of these that no context wants, as of the last sample.
-    left: Option<(Incarnation, &'static str)>,
+    unwanted: Option<(Incarnation, &'static str)>,
 }
 
 impl AbandonedApplications {
@@ -40,7 +40,11 @@ impl AbandonedApplications {
         let Some((context, intent)) = self.managed.get(&driver) else {
             return false;
         };
-        let record = facts.records.owners.get(context).map(|one| &one.value);
+        let record = facts
+            .records
+            .owners
+            .get(context)
+            .map(|stored| &stored.value);
         record.is_some_and(|record| match &record.owner {
             Some(owner) => owner.driver == driver,
             None => record.intent == *intent,
@@ -82,7 +86,7 @@ impl Oracle for AbandonedApplications {
             TaskObservation::ExecutorsStarted { driver, .. } => {
                 let launch = facts.launched.get(&driver);
                 self.managed
-                    .extend(launch.map(|one| (driver, (one.context.clone(), one.intent))));
+                    .extend(launch.map(|launch| (driver, (launch.context.clone(), launch.intent))));
                 self.alive.insert((driver, "executors"));
             }
             TaskObservation::ApplicationEnded { driver } => {
@@ -105,11 +109,11 @@ impl Oracle for AbandonedApplications {
     }
 
     fn is_settled(&self) -> bool {
-        self.left.is_none()
+        self.unwanted.is_none()
     }
 
     fn waits_for(&self) -> Option<String> {
-        let (driver, what) = self.left?;
+        let (driver, what) = self.unwanted?;
         Some(format!(
             "no context wants the {what} of {driver}, and no server kills it"
         ))
@@ -118,7 +122,7 @@ impl Oracle for AbandonedApplications {
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         if let Observation::Views { .. } = observation {
             let mut alive = self.alive.iter().copied();
-            self.left = alive.find(|(driver, _)| !self.is_wanted(*driver, facts));
+            self.unwanted = alive.find(|(driver, _)| !self.is_wanted(*driver, facts));
             return Ok(());
         }
         if let Observation::Deed { deed: effect, .. } = observation

@@ -89,7 +89,7 @@ impl BoundedLease {
         for change in &facts.changes {
             if let Change::Life(_, step) = change
                 && let Some(sent) = self.sent.remove(transaction)
-                && let Some(lease) = step.now().and_then(|process| process.lease())
+                && let Some(lease) = step.now().and_then(|status| status.lease())
             {
                 let expiry = self.expiries.entry(lease.driver).or_default();
                 *expiry = sent.after(lease.duration()).max(*expiry);

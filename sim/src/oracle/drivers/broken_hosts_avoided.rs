@@ -162,7 +162,7 @@ impl BrokenHostsAvoided {
             // The holder does not learn from a context that is being deleted.
             self.excused.insert(server.to_owned());
         }
-        if !self.has_well_host(at, context, facts) {
+        if !self.has_healthy_host(at, context, facts) {
             return Ok(());
         }
         let ends = context.ending.is_some() && old.is_some_and(|old| old.ending.is_none());
@@ -203,7 +203,7 @@ impl BrokenHostsAvoided {
     }
 
     /// Whether the context may go anywhere, only hosts have failed, and that of some member has not.
-    fn has_well_host(&self, at: Time, context: &ContextRecord, facts: &Facts) -> bool {
+    fn has_healthy_host(&self, at: Time, context: &ContextRecord, facts: &Facts) -> bool {
         use LaunchFault::{DiskFull, Dying, NoEngine, NoRoom};
         let broken = facts.faults.iter().map(|fault| match fault {
             FaultKind::Launches {

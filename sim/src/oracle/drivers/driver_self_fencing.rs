@@ -27,9 +27,9 @@ use std::time::Duration;
 
 const NAME: &str = "driver_self_fencing";
 /// More heartbeats than a driver remembers.
-const BEATS_MAX: usize = 2_048;
+const HEARTBEATS_MAX: usize = 2_048;
 /// A resumed driver first checks with the store and the servers, for at most this long.
-const ASKS: Duration = Duration::from_secs(10);
+const CHECK_AFTER_RESUME: Duration = Duration::from_secs(10);
 /// The most that a running process's timer fires late.
 const LATE: Duration = Duration::from_millis(40);
 
@@ -43,27 +43,27 @@ pub(crate) struct DriverSelfFencing {
 /// What a server reported about reaching the store and the holder.
 #[derive(Debug, Default)]
 struct Reachability {
-    storeless: Option<Time>,
+    without_store: Option<Time>,
     holder: Option<Identity>,
     /// Members that it marked unreachable and has had no heartbeat from since.
-    missed: BTreeSet<Identity>,
+    unreachable: BTreeSet<Identity>,
 }
 
 /// A driver's heartbeats and their acknowledgements.
 #[derive(Debug)]
 struct Driver {
-    who: Incarnation,
+    incarnation: Incarnation,
     /// Heartbeats that may still be acknowledged: sequence number and send time.
-    beats: VecDeque<(u64, Time)>,
+    heartbeats: VecDeque<(u64, Time)>,
     /// Store heartbeats in flight.
-    signs: Vec<(TransactionId, Time)>,
+    store_heartbeats: Vec<(TransactionId, Time)>,
     /// When the latest acknowledged heartbeat was sent.
     last: Option<Time>,
     /// It received an input after the timeout, so it must know.
-    ripe: bool,
+    is_overdue: bool,
     /// It knows that it owns its context.
     owns: bool,
-    ends: bool,
+    is_stopping: bool,
 }
 
 impl Oracle for DriverSelfFencing {
@@ -92,19 +92,20 @@ impl Oracle for DriverSelfFencing {
                 self.servers.remove(node);
             }
             Observation::Input { node, clock, input } => {
-                if let (Input::Beat(beat), Some(way)) = (input, self.servers.get_mut(node)) {
-                    way.missed.remove(&beat.from);
+                let server = self.servers.get_mut(node);
+                if let (Input::Beat(heartbeat), Some(server)) = (input, server) {
+                    server.unreachable.remove(&heartbeat.from);
                 }
                 if let Some(driver) = self.drivers.get_mut(node) {
-                    return driver.told(at, *node, *clock, input, facts);
+                    return driver.on_input(at, *node, *clock, input, facts);
                 }
             }
             Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
-                let clock = clock_of(*node, facts);
-                self.servers.entry(*node).or_default().says(clock, event);
+                let server = self.servers.entry(*node).or_default();
+                server.on_event(clock_of(*node, facts), event);
             }
             Observation::Output {
                 node,
@@ -114,7 +115,7 @@ impl Oracle for DriverSelfFencing {
                         ..
                     },
             } => {
-                let way = self.servers.get(node);
+                let server = self.servers.get(node);
                 let clock = clock_of(*node, facts);
                 // A resumed server first treats every member as reachable (S5).
                 let span = facts.times.unreachable_after();
@@ -123,7 +124,7 @@ impl Oracle for DriverSelfFencing {
                 ensure!(
                     NAME,
                     at,
-                    !runs || way.is_none_or(|way| !way.is_lost(clock, facts)),
+                    !runs || server.is_none_or(|server| !server.is_lost(clock, facts)),
                     "confirmed blindly",
                     "{} acknowledged a driver's heartbeat, though it reaches neither the store \
                      nor the singleton holder",
@@ -132,17 +133,16 @@ impl Oracle for DriverSelfFencing {
             }
             Observation::Output { node, output } => {
                 if let Some(driver) = self.drivers.get_mut(node) {
-                    driver.does(clock_of(*node, facts), output, facts);
+                    driver.on_output(clock_of(*node, facts), output, facts);
                 }
             }
             Observation::Store(written) => {
                 let is_status = |change: &Change| matches!(change, Change::Life(..));
-                if facts.changes.iter().any(is_status) {
-                    let by = written.by.incarnation;
-                    let mut drivers = self.drivers.values_mut();
-                    if let Some(driver) = drivers.find(|one| one.who == by) {
-                        driver.stored(&written.transaction.id);
-                    }
+                let by = written.by.incarnation;
+                if facts.changes.iter().any(is_status)
+                    && let Some(driver) = self.drivers.values_mut().find(|it| it.incarnation == by)
+                {
+                    driver.stored(&written.transaction.id);
                 }
             }
             _ => {}
@@ -158,22 +158,22 @@ fn clock_of(node: NodeId, facts: &Facts) -> Time {
 }
 
 impl Reachability {
-    fn says(&mut self, clock: Time, event: &ClusterEvent) {
+    fn on_event(&mut self, clock: Time, event: &ClusterEvent) {
         match event {
             ClusterEvent::StoreReachable { reachable } => {
-                self.storeless = (!reachable).then_some(clock);
+                self.without_store = (!reachable).then_some(clock);
             }
             ClusterEvent::SingletonMoved { holder, .. } => {
                 self.holder = Some(holder.clone());
-                self.missed.clear();
+                self.unreachable.clear();
             }
             // It may now monitor other members.
-            ClusterEvent::RosterChanged { .. } => self.missed.clear(),
+            ClusterEvent::RosterChanged { .. } => self.unreachable.clear(),
             ClusterEvent::Unreachable { member } => {
-                self.missed.insert(member.clone());
+                self.unreachable.insert(member.clone());
             }
             ClusterEvent::Reachable { member } => {
-                self.missed.remove(member);
+                self.unreachable.remove(member);
             }
             _ => {}
         }
@@ -183,27 +183,27 @@ impl Reachability {
     fn is_lost(&self, clock: Time, facts: &Facts) -> bool {
         let holder = self.holder.as_ref();
         let long = facts.times.store_unreachable_after().saturating_mul(2);
-        let storeless = self
-            .storeless
+        let without_store = self
+            .without_store
             .is_some_and(|since| clock.since(since) > long);
-        storeless && holder.is_some_and(|holder| self.missed.contains(holder))
+        without_store && holder.is_some_and(|holder| self.unreachable.contains(holder))
     }
 }
 
 impl Driver {
-    const fn new(who: Incarnation) -> Self {
+    const fn new(incarnation: Incarnation) -> Self {
         Self {
-            who,
-            beats: VecDeque::new(),
-            signs: Vec::new(),
+            incarnation,
+            heartbeats: VecDeque::new(),
+            store_heartbeats: Vec::new(),
             last: None,
-            ripe: false,
+            is_overdue: false,
             owns: false,
-            ends: false,
+            is_stopping: false,
         }
     }
 
-    fn told(
+    fn on_input(
         &mut self,
         at: Time,
         node: NodeId,
@@ -211,22 +211,22 @@ impl Driver {
         input: &Input,
         facts: &Facts,
     ) -> CheckResult {
-        if self.ends || facts.mixed {
+        if self.is_stopping || facts.mixed {
             return Ok(());
         }
-        let bound = facts.times.driver_lost_after.saturating_mul(4) / 5;
-        let asks = ASKS.min(bound / 4).saturating_add(LATE);
-        let due = self.last.map(|last| last.after(bound));
+        let limit = facts.times.driver_lost_after.saturating_mul(4) / 5;
+        let check_time = CHECK_AFTER_RESUME.min(limit / 4).saturating_add(LATE);
+        let due = self.last.map(|last| last.after(limit));
         let runs_for = |span| {
             let classes = envelope::STOPPED | envelope::CLOCK;
             facts.envelope.spared(at, span, classes, node)
         };
         // A running process is woken in time.
-        let late = due.is_some_and(|due| clock > due.after(LATE)) && runs_for(bound);
+        let late = due.is_some_and(|due| clock > due.after(LATE)) && runs_for(limit);
         ensure!(
             NAME,
             at,
-            !self.owns || (!self.ripe && !late),
+            !self.owns || (!self.is_overdue && !late),
             "goes on",
             "{} has not stopped its engine, though its last acknowledged heartbeat was sent {}",
             facts.name_at(node),
@@ -237,44 +237,55 @@ impl Driver {
             ..
         } = input
         {
-            let sent = self.beats.iter().find(|(one, _)| one == sequence);
+            let sent = self
+                .heartbeats
+                .iter()
+                .find(|(number, _)| number == sequence);
             self.last = self.last.max(sent.map(|(_, sent)| *sent));
         }
-        self.ripe = self.last.is_some_and(|last| clock >= last.after(bound)) && runs_for(asks);
+        self.is_overdue =
+            self.last.is_some_and(|last| clock >= last.after(limit)) && runs_for(check_time);
         Ok(())
     }
 
-    fn does(&mut self, clock: Time, output: &Output, facts: &Facts) {
+    fn on_output(&mut self, clock: Time, output: &Output, facts: &Facts) {
         match output {
             Output::Send {
                 message: Message::DriverBeat { sequence, .. },
                 ..
             } => {
-                if self.beats.back().is_none_or(|(last, _)| last < sequence) {
-                    self.beats.push_back((*sequence, clock));
+                if self
+                    .heartbeats
+                    .back()
+                    .is_none_or(|(last, _)| last < sequence)
+                {
+                    self.heartbeats.push_back((*sequence, clock));
                 }
-                if self.beats.len() > BEATS_MAX {
-                    self.beats.pop_front();
+                if self.heartbeats.len() > HEARTBEATS_MAX {
+                    self.heartbeats.pop_front();
                 }
             }
             Output::Commit { transaction, .. }
                 if Shape::new(transaction, facts).puts(Kind::Life) =>
             {
-                self.signs.push((transaction.id.clone(), clock));
+                self.store_heartbeats.push((transaction.id.clone(), clock));
             }
             Output::Effect(Effect::StartEngine { .. }) => self.owns = true,
-            Output::Effect(Effect::StopEngine) | Output::Stop(_) => self.ends = true,
+            Output::Effect(Effect::StopEngine) | Output::Stop(_) => self.is_stopping = true,
             _ => {}
         }
     }
 
     /// The store committed a heartbeat, whether or not the driver learns of it.
     fn stored(&mut self, id: &TransactionId) {
-        let sent = self.signs.iter().find(|(sign, _)| sign == id);
+        let sent = self
+            .store_heartbeats
+            .iter()
+            .find(|(pending, _)| pending == id);
         if let Some(sent) = sent.map(|(_, sent)| *sent) {
-            self.signs.retain(|(_, other)| *other > sent);
+            self.store_heartbeats.retain(|(_, other)| *other > sent);
             self.last = self.last.max(Some(sent));
-            self.ripe = false;
+            self.is_overdue = false;
         }
     }
 }
@@ -304,8 +315,8 @@ mod tests {
     }
 
     /// It sends a heartbeat a second later.
-    fn beats(history: &mut History) {
-        let beat = Output::Send {
+    fn heartbeats(history: &mut History) {
+        let heartbeat = Output::Send {
             to: server(1, 1),
             message: Message::DriverBeat {
                 sequence: 1,
@@ -316,17 +327,17 @@ mod tests {
             },
         };
         history.wait(1_000).input(101, &Input::Timeout);
-        history.output(101, &beat);
+        history.output(101, &heartbeat);
     }
 
     fn owning() -> History {
         let mut history = taking();
         owns(&mut history);
-        beats(&mut history);
+        heartbeats(&mut history);
         history
     }
 
-    fn heard(history: &mut History) {
+    fn acknowledge(history: &mut History) {
         let from = driver(1);
         let message = Message::DriverHeard {
             sequence: 1,
@@ -348,7 +359,7 @@ mod tests {
             let mut history = owning();
             if let Some(millis) = confirmed {
                 history.wait(millis);
-                heard(&mut history);
+                acknowledge(&mut history);
             }
             history.wait(ends_after).input(101, &Input::Timeout);
             history.output(101, &Output::Effect(Effect::StopEngine));
@@ -363,9 +374,9 @@ mod tests {
         for (confirmed, good) in [(true, true), (false, false)] {
             let mut history = taking();
             history.wait(200_000);
-            beats(&mut history);
+            heartbeats(&mut history);
             if confirmed {
-                heard(&mut history);
+                acknowledge(&mut history);
             }
             history.wait(100_000).input(101, &Input::Timeout);
             owns(&mut history);
@@ -381,14 +392,17 @@ mod tests {
             epoch: Epoch(1),
             holder: holder(),
         };
-        let storeless = ClusterEvent::StoreReachable { reachable: false };
+        let without_store = ClusterEvent::StoreReachable { reachable: false };
         let missed = ClusterEvent::Unreachable { member: holder() };
-        let heard = ClusterEvent::Reachable { member: holder() };
+        let acknowledgement = ClusterEvent::Reachable { member: holder() };
         for (events, good) in [
-            (vec![&moved, &storeless], true),
+            (vec![&moved, &without_store], true),
             (vec![&moved, &missed], true),
-            (vec![&moved, &storeless, &missed], false),
-            (vec![&moved, &storeless, &missed, &heard], true),
+            (vec![&moved, &without_store, &missed], false),
+            (
+                vec![&moved, &without_store, &missed, &acknowledgement],
+                true,
+            ),
         ] {
             let mut history = owning();
             for event in &events {

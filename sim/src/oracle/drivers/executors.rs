@@ -34,12 +34,13 @@ impl LiveExecutors {
             } => {
                 let record = facts.records.contexts.get(context);
                 let stored = record.and_then(|record| record.value.restarts().application_id);
-                let is_known =
-                    |one: &Executors| !one.was_hidden || stored.as_ref() == Some(&one.application);
+                let is_known = |executors: &Executors| {
+                    !executors.was_hidden || stored.as_ref() == Some(&executors.application)
+                };
                 let mut earlier = self
                     .0
                     .iter()
-                    .filter(|(_, one)| one.context == *context && is_known(one));
+                    .filter(|(_, executors)| executors.context == *context && is_known(executors));
                 let earlier = earlier
                     .next()
                     .map(|(earlier, _)| *earlier)

@@ -18,7 +18,7 @@ use std::time::Duration;
 const NAME: &str = "fenced_drivers_exit";
 /// A driver reads its records on every change and every ten seconds, then waits up to five seconds
 /// for its engine.
-const BOUND: Duration = Duration::from_secs(20);
+const EXIT_LIMIT: Duration = Duration::from_secs(20);
 /// The keeper's timeout of five seconds, with slack.
 const KEEPER: Duration = Duration::from_secs(7);
 
@@ -26,7 +26,7 @@ const KEEPER: Duration = Duration::from_secs(7);
 #[derive(Debug, Default)]
 pub(crate) struct FencedDriversExit {
     /// Since when each live driver has not owned its context.
-    without: BTreeMap<Incarnation, Time>,
+    fenced_since: BTreeMap<Incarnation, Time>,
     /// Running engines.
     engines: BTreeMap<Incarnation, ContextId>,
 }
@@ -52,8 +52,8 @@ impl Oracle for FencedDriversExit {
                 _ => {}
             },
             Observation::Views { .. } => {
-                self.drivers(at, facts)?;
-                self.orphans(at, facts)?;
+                self.check_drivers(at, facts)?;
+                self.check_engines(at, facts)?;
             }
             _ => {}
         }
@@ -61,20 +61,20 @@ impl Oracle for FencedDriversExit {
     }
 
     fn is_settled(&self) -> bool {
-        self.without.is_empty()
+        self.fenced_since.is_empty()
     }
 
     fn waits_for(&self) -> Option<String> {
-        let (driver, _) = self.without.first_key_value()?;
+        let (driver, _) = self.fenced_since.first_key_value()?;
         Some(format!("{driver} is still running without a context"))
     }
 }
 
 impl FencedDriversExit {
-    fn drivers(&mut self, at: Time, facts: &Facts) -> CheckResult {
-        self.without.retain(|one, _| {
+    fn check_drivers(&mut self, at: Time, facts: &Facts) -> CheckResult {
+        self.fenced_since.retain(|driver, _| {
             facts
-                .process(*one)
+                .process(*driver)
                 .is_some_and(|process| process.is_alive())
         });
         for process in facts
@@ -86,15 +86,15 @@ impl FencedDriversExit {
                 continue;
             };
             if facts.is_current(me) {
-                self.without.remove(&me);
+                self.fenced_since.remove(&me);
                 continue;
             }
-            let since = *self.without.entry(me).or_insert(at);
-            let sound = facts.sound(process.node, BOUND);
+            let since = *self.fenced_since.entry(me).or_insert(at);
+            let sound = facts.sound(process.node, EXIT_LIMIT);
             ensure!(
                 NAME,
                 at,
-                !sound || at.since(since) <= BOUND,
+                !sound || at.since(since) <= EXIT_LIMIT,
                 "goes on",
                 "{} has not owned context {} for {:.3?} and is still running",
                 process.name,
@@ -105,7 +105,7 @@ impl FencedDriversExit {
         Ok(())
     }
 
-    fn orphans(&self, at: Time, facts: &Facts) -> CheckResult {
+    fn check_engines(&self, at: Time, facts: &Facts) -> CheckResult {
         let classes = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         if self.engines.is_empty() || !facts.envelope.free_of(at, KEEPER, classes) {
             return Ok(());

@@ -26,13 +26,13 @@ use std::time::Duration;
 
 const NAME: &str = "full_start_timeout";
 /// Slightly less than the grace period that a driver gets after a store outage.
-const MOMENT: Duration = Duration::from_millis(4_750);
+const GRACE: Duration = Duration::from_millis(4_750);
 
 /// The oracle `full_start_timeout`.
 #[derive(Debug, Default)]
 pub(crate) struct FullStartTimeout {
     /// When each process regained the store, by its own clock; `None` during an outage.
-    back: BTreeMap<NodeId, Option<Time>>,
+    store_returned: BTreeMap<NodeId, Option<Time>>,
     /// When it regained the store each time, and how much of the grace period it had before the next outage.
     graces: BTreeMap<NodeId, Vec<(Time, Duration)>>,
 }
@@ -49,7 +49,7 @@ impl Oracle for FullStartTimeout {
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
             Observation::Began { node, .. } => {
-                self.back.remove(node);
+                self.store_returned.remove(node);
                 self.graces.remove(node);
             }
             Observation::Output {
@@ -57,14 +57,16 @@ impl Oracle for FullStartTimeout {
                 output: Output::Event(ClusterEvent::StoreReachable { reachable }),
             } => {
                 let clock = facts.last_at_node(*node).map(|process| process.clock);
-                let back = self.back.insert(*node, clock.filter(|_| *reachable));
+                let store_returned = self
+                    .store_returned
+                    .insert(*node, clock.filter(|_| *reachable));
                 let graces = self.graces.entry(*node).or_default();
                 if *reachable {
                     graces.push((at, Duration::ZERO));
-                } else if let (Some((_, part)), Some(now), Some(back)) =
-                    (graces.last_mut(), clock, back.flatten())
+                } else if let (Some((_, part)), Some(now), Some(store_returned)) =
+                    (graces.last_mut(), clock, store_returned.flatten())
                 {
-                    *part = now.since(back).min(MOMENT);
+                    *part = now.since(store_returned).min(GRACE);
                 }
             }
             Observation::Output {
@@ -78,7 +80,7 @@ impl Oracle for FullStartTimeout {
                         && context.error.is_some()
                     {
                         let id = ContextId::new(key.name());
-                        self.gives_up(at, *node, &id, facts)?;
+                        self.check_abort(at, *node, &id, facts)?;
                     }
                 }
             }
@@ -90,12 +92,12 @@ impl Oracle for FullStartTimeout {
 
 impl FullStartTimeout {
     /// Checks a server that aborts the start of a context for a timeout.
-    fn gives_up(&self, at: Time, node: NodeId, id: &ContextId, facts: &Facts) -> CheckResult {
+    fn check_abort(&self, at: Time, node: NodeId, id: &ContextId, facts: &Facts) -> CheckResult {
         let starts = facts.records.contexts.get(id);
         let compiles = starts.and_then(|context| compile_time(&context.value.settings));
         // A deposed holder may not know that the attempt has ended. The store refuses its write.
-        let starts = starts.is_some_and(|one| {
-            one.value.state == ContextState::Started && one.value.ending.is_none()
+        let starts = starts.is_some_and(|context| {
+            context.value.state == ContextState::Started && context.value.ending.is_none()
         });
         let (Some(process), Some(owner)) = (facts.at_node(node), facts.records.owners.get(id))
         else {
@@ -108,13 +110,14 @@ impl FullStartTimeout {
         let timeout = owner.at.after(init.unwrap_or_default());
         let graces = self.graces.get(&node).into_iter().flatten();
         let parts = graces.map(|(began, part)| part.saturating_sub(timeout.since(*began)));
-        let owed = MOMENT.min(MOMENT.saturating_mul(3).saturating_sub(parts.sum()));
-        let has_store =
-            |back: &Option<Time>| back.is_some_and(|at| process.clock.since(at) >= owed);
+        let owed = GRACE.min(GRACE.saturating_mul(3).saturating_sub(parts.sum()));
+        let has_store = |store_returned: &Option<Time>| {
+            store_returned.is_some_and(|at| process.clock.since(at) >= owed)
+        };
         ensure!(
             NAME,
             at,
-            self.back.get(&node).is_none_or(has_store),
+            self.store_returned.get(&node).is_none_or(has_store),
             "without the store",
             "{} aborted the start of context {id} during or just after a store outage, before the \
              driver could report that it is ready",
@@ -145,18 +148,18 @@ mod tests {
 
     /// The verdict on a start that is aborted so many milliseconds after the launch and after the
     /// store has returned for each of these times.
-    fn given_up(waits: u64, backs: &[u64]) -> bool {
+    fn may_abort(waits: u64, returns: &[u64]) -> bool {
         let mut history = History::cluster(FullStartTimeout::default(), vec![]);
         history.creates_context(&server(1, 1), "a");
         history.launches(9, "a", 1, 1);
         history.takes_context(9, "a");
-        history.wait(waits - backs.iter().sum::<u64>());
-        for &back in backs {
+        history.wait(waits - returns.iter().sum::<u64>());
+        for &store_returned in returns {
             history.input(1, &Input::Timeout);
             for reachable in [false, true] {
                 history.event(1, ClusterEvent::StoreReachable { reachable });
             }
-            history.wait(back).input(1, &Input::Timeout);
+            history.wait(store_returned).input(1, &Input::Timeout);
         }
         let mut record = context_record("a", ContextState::Stopping, None);
         record.error = Some(JobError::new("e", "too late"));
@@ -170,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_context_gets_its_time_to_start_and_a_moment_with_the_store() {
-        for (waits, back, good) in [
+        for (waits, store_returned, good) in [
             (61_000, &[][..], true),
             (30_000, &[], false),
             (61_000, &[6_000], true),
@@ -178,7 +181,11 @@ mod tests {
             (61_000, &[4_000; 4], false),
             (76_000, &[4_000; 4], true),
         ] {
-            assert_eq!(given_up(waits, back), good, "{waits} {back:?}");
+            assert_eq!(
+                may_abort(waits, store_returned),
+                good,
+                "{waits} {store_returned:?}"
+            );
         }
     }
 }

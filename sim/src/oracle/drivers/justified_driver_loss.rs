@@ -51,7 +51,7 @@ pub(crate) struct JustifiedDriverLoss {
     /// The roster that each server last reported.
     rosters: BTreeMap<Incarnation, Vec<Identity>>,
     /// When each server last got a driver's heartbeat, directly or through a member.
-    heard: BTreeMap<(NodeId, Incarnation), Time>,
+    last_heartbeat: BTreeMap<(NodeId, Incarnation), Time>,
     /// How long the driver had been silent when a transaction that may end its attempt was sent. A
     /// heartbeat between sending and commit comes too late.
     silent: BTreeMap<TransactionId, Duration>,
@@ -67,8 +67,8 @@ impl Oracle for JustifiedDriverLoss {
     }
 
     fn listens(&self) -> u32 {
-        let told = kinds::REPORT | kinds::MESSAGE | kinds::EVENT | kinds::COMMIT;
-        told | kinds::STORE | kinds::PERFORMED | kinds::VIEWS
+        let inputs = kinds::REPORT | kinds::MESSAGE | kinds::EVENT | kinds::COMMIT;
+        inputs | kinds::STORE | kinds::PERFORMED | kinds::VIEWS
     }
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
@@ -81,7 +81,7 @@ impl Oracle for JustifiedDriverLoss {
                 let driver = match message {
                     Message::DriverBeat { .. } => from.incarnation,
                     // A report from a non-member never counts, however late it arrives.
-                    Message::DriverSeen { driver } if self.sees_listed(*node, from, facts) => {
+                    Message::DriverSeen { driver } if self.sees_as_member(*node, from, facts) => {
                         *driver
                     }
                     Message::Placement(response) => {
@@ -90,7 +90,7 @@ impl Oracle for JustifiedDriverLoss {
                     }
                     _ => return Ok(()),
                 };
-                self.heard.insert((*node, driver), at);
+                self.last_heartbeat.insert((*node, driver), at);
             }
             Observation::Input {
                 node,
@@ -120,7 +120,7 @@ impl Oracle for JustifiedDriverLoss {
                 }
                 _ => {}
             },
-            Observation::Views { views } => self.zombies(at, views, facts)?,
+            Observation::Views { views } => self.check_lost_engines(at, views, facts)?,
             Observation::Store(written) => {
                 let silent = self.silent.remove(&written.transaction.id);
                 for change in &facts.changes {
@@ -137,11 +137,11 @@ impl Oracle for JustifiedDriverLoss {
 
 impl JustifiedDriverLoss {
     /// Whether `other` is in the latest roster that the server at `node` has read.
-    fn sees_listed(&self, node: NodeId, other: &Identity, facts: &Facts) -> bool {
+    fn sees_as_member(&self, node: NodeId, other: &Identity, facts: &Facts) -> bool {
         let process = facts.last_at_node(node);
         process
             .and_then(|process| self.rosters.get(&process.identity.incarnation))
-            .is_some_and(|listed| listed.contains(other))
+            .is_some_and(|members| members.contains(other))
     }
 
     /// Another server may fail to launch a driver, or prove one dead on its own host (E10).
@@ -197,7 +197,7 @@ impl JustifiedDriverLoss {
             }
             let id = ContextId::new(key.name());
             let owner = facts.records.owners.get(&id);
-            if let Some(owner) = owner.and_then(|one| one.value.owner.as_ref()) {
+            if let Some(owner) = owner.and_then(|record| record.value.owner.as_ref()) {
                 let silent = self.silence(at, node, &id, owner.driver, facts);
                 self.silent.insert(transaction.id.clone(), silent);
             }
@@ -213,9 +213,9 @@ impl JustifiedDriverLoss {
         driver: Incarnation,
         facts: &Facts,
     ) -> Duration {
-        let heard = self.heard.get(&(node, driver)).copied();
-        let moved = facts.records.driver_status(id).map(|one| one.at);
-        at.since(heard.max(moved).unwrap_or_default())
+        let last_heartbeat = self.last_heartbeat.get(&(node, driver)).copied();
+        let moved = facts.records.driver_status(id).map(|status| status.at);
+        at.since(last_heartbeat.max(moved).unwrap_or_default())
     }
 
     fn changed(
@@ -239,13 +239,15 @@ impl JustifiedDriverLoss {
                 let driver = owner.driver;
                 let silent =
                     silent.unwrap_or_else(|| self.silence(at, process.node, id, driver, facts));
-                self.ended(at, process.node, id, driver, silent, facts)
+                self.check_ended_attempt(at, process.node, id, driver, silent, facts)
             }
-            None => self.given_up(at, process.node, id, old.value.intent, old.at, facts),
+            None => {
+                self.check_abandoned_launch(at, process.node, id, old.value.intent, old.at, facts)
+            }
         }
     }
 
-    fn ended(
+    fn check_ended_attempt(
         &mut self,
         at: Time,
         holder: NodeId,
@@ -255,32 +257,35 @@ impl JustifiedDriverLoss {
         facts: &Facts,
     ) -> CheckResult {
         let status = facts.records.driver_status(id);
-        let said = status.is_some_and(|one| {
-            one.value.driver == Some(driver) && matches!(one.value.phase, DriverPhase::Ended { .. })
+        let has_reported_end = status.is_some_and(|status| {
+            status.value.driver == Some(driver)
+                && matches!(status.value.phase, DriverPhase::Ended { .. })
         });
         let proved = self.proved.contains(&(holder, id.clone(), Some(driver)));
         if is_deleted_by_force(id, facts) {
             return Ok(());
         }
-        if let Some((lease, renewed)) = status.and_then(|one| Some((one.value.lease()?, one.at))) {
+        if let Some((lease, renewed)) =
+            status.and_then(|status| Some((status.value.lease()?, status.at)))
+        {
             let age = at.since(renewed);
             let due = lease.duration() + Lease::MARGIN;
             ensure!(
                 NAME,
                 at,
-                said || proved || age >= percent(due, 95) || !facts.true_times(),
+                has_reported_end || proved || age >= percent(due, 95) || !facts.true_times(),
                 "within its lease",
                 "the attempt of {driver} in context {id} was ended {age:.3?} after it renewed its \
                  lease, which with its margin lasts {due:?}"
             );
             return Ok(());
         }
-        let bound = percent(facts.times.driver_lost_after, 95);
-        let lost = silent >= bound || !facts.true_times();
+        let limit = percent(facts.times.driver_lost_after, 95);
+        let lost = silent >= limit || !facts.true_times();
         ensure!(
             NAME,
             at,
-            said || proved || lost,
+            has_reported_end || proved || lost,
             "without a reason",
             "{} ended the attempt of {driver} in context {id}, though it was not proved dead and \
              had been silent for only {silent:.3?}",
@@ -301,11 +306,11 @@ impl JustifiedDriverLoss {
         ensure!(
             NAME,
             at,
-            said || proved || !(is_alive && spared == Some(true)),
+            has_reported_end || proved || !(is_alive && spared == Some(true)),
             "lost in calm",
             "{driver} of context {id} was declared lost, though it is alive and there was no fault"
         );
-        if !said && !proved && self.engines.contains(&driver) {
+        if !has_reported_end && !proved && self.engines.contains(&driver) {
             self.lost.insert(driver, at);
         }
         Ok(())
@@ -314,9 +319,14 @@ impl JustifiedDriverLoss {
     /// A driver fences itself a fifth of the timeout before the holder declares it lost. Its last
     /// acknowledgement may be newer than the holder's last news of it, by the tenth of the timeout
     /// between two reports.
-    fn zombies(&mut self, at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
+    fn check_lost_engines(
+        &mut self,
+        at: Time,
+        views: &[(NodeId, ClusterView)],
+        facts: &Facts,
+    ) -> CheckResult {
         let times = &facts.times;
-        if are_storeless(views, facts) {
+        if most_lack_store(views, facts) {
             // Servers without the store may acknowledge each other's drivers until it is back.
             self.lost.values_mut().for_each(|since| *since = at);
         }
@@ -324,18 +334,18 @@ impl JustifiedDriverLoss {
         if !facts.true_times() || times.driver_lost_after < decided {
             return Ok(());
         }
-        let room = times.unreachable_after() + times.driver_heartbeat_interval() + ENGINE;
-        let room = room.saturating_sub(times.driver_lost_after / 10);
-        let odd = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
+        let limit = times.unreachable_after() + times.driver_heartbeat_interval() + ENGINE;
+        let limit = limit.saturating_sub(times.driver_lost_after / 10);
+        let classes = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         for (driver, since) in &self.lost {
             let runs = at.since(*since);
             let sound = facts
                 .envelope
-                .free_of(at, times.driver_lost_after + runs, odd);
+                .free_of(at, times.driver_lost_after + runs, classes);
             ensure!(
                 NAME,
                 at,
-                runs <= room || !sound,
+                runs <= limit || !sound,
                 "runs on",
                 "the engine of {driver} is still running {runs:.3?} after it was declared lost"
             );
@@ -343,7 +353,7 @@ impl JustifiedDriverLoss {
         Ok(())
     }
 
-    fn given_up(
+    fn check_abandoned_launch(
         &self,
         at: Time,
         holder: NodeId,
@@ -352,7 +362,7 @@ impl JustifiedDriverLoss {
         since: Time,
         facts: &Facts,
     ) -> CheckResult {
-        let Some(context) = facts.records.contexts.get(id).map(|one| &one.value) else {
+        let Some(context) = facts.records.contexts.get(id).map(|context| &context.value) else {
             return Ok(());
         };
         let relaunched = context
@@ -416,7 +426,7 @@ fn is_deleted_by_force(id: &ContextId, facts: &Facts) -> bool {
 }
 
 /// Whether most servers have not reached the store recently.
-fn are_storeless(views: &[(NodeId, ClusterView)], facts: &Facts) -> bool {
+fn most_lack_store(views: &[(NodeId, ClusterView)], facts: &Facts) -> bool {
     let is_server = |view: &&ClusterView| {
         let process = facts.process(view.identity.incarnation);
         process.is_some_and(|process| process.role == Role::Server)
@@ -543,7 +553,7 @@ mod tests {
             let driver = driver(1);
             history.dies(&driver).wait(290_000);
             if !numbers.is_empty() {
-                let listed = numbers.iter().map(|one| server(*one, 1)).collect();
+                let listed = numbers.iter().map(|number| server(*number, 1)).collect();
                 let generation = Generation(4);
                 history.event(1, ClusterEvent::RosterChanged { generation, listed });
             }

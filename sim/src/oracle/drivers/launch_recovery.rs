@@ -42,10 +42,10 @@ impl Oracle for LaunchRecovery {
             }
             return Ok(());
         }
-        let Some(office) = facts.records.singleton.as_ref() else {
+        let Some(tenure) = facts.records.singleton.as_ref() else {
             return Ok(());
         };
-        let process = facts.process(office.value.holder.incarnation);
+        let process = facts.process(tenure.value.holder.incarnation);
         let sound =
             process.is_some_and(|process| process.is_alive() && facts.sound(process.node, SOON));
         if !sound || facts.mixed {
@@ -57,17 +57,17 @@ impl Oracle for LaunchRecovery {
             let Some(intent) = intent.filter(|intent| launch(&intent.kind)) else {
                 continue;
             };
-            let waits = at.since(context.at.max(office.at));
+            let waits = at.since(context.at.max(tenure.at));
             let owner = facts.records.owners.get(id);
             let taken = owner.is_some_and(|owner| owner.value.owner.is_some());
             // Another server's launch that no driver took is launched again (E2).
             let own = IntentKind::Launch {
-                launcher: office.value.holder.clone(),
+                launcher: tenure.value.holder.clone(),
             };
             let launched = self.launched.contains(&(id.clone(), intent.number));
-            let may_wait = (context.at > office.at
-                && follows_late_launch(&context.value, &intent.kind, &office.value.holder))
-                || has_no_server(&intent.kind, &office.value.holder, facts);
+            let may_wait = (context.at > tenure.at
+                && follows_late_launch(&context.value, &intent.kind, &tenure.value.holder))
+                || has_no_server(&intent.kind, &tenure.value.holder, facts);
             let launched = taken
                 || (launched && intent.kind == own)
                 || (may_wait && waits <= facts.times.driver_take + SOON);

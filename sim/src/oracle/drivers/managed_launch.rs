@@ -66,7 +66,11 @@ impl Oracle for ManagedLaunch {
             return Ok(());
         }
         self.launches.retain(|(context, intent), _| {
-            let record = facts.records.owners.get(context).map(|one| &one.value);
+            let record = facts
+                .records
+                .owners
+                .get(context)
+                .map(|stored| &stored.value);
             record.is_some_and(|record| record.owner.is_none() && record.intent == *intent)
         });
         for ((context, _), launch) in &self.launches {
@@ -106,7 +110,7 @@ impl Oracle for ManagedLaunch {
                 for launch in self
                     .launches
                     .values_mut()
-                    .filter(|one| one.application == Some(*driver))
+                    .filter(|launch| launch.application == Some(*driver))
                 {
                     (launch.application, launch.since) = (None, at);
                 }

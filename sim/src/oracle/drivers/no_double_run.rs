@@ -299,7 +299,7 @@ mod tests {
     fn a_second_start_is_a_violation() {
         let context = ContextId::new("a");
         let job = JobId::new("j");
-        let [one, two] = [1, 2].map(|number| driver(number).incarnation);
+        let [first, two] = [1, 2].map(|number| driver(number).incarnation);
         let engine = |context: &ContextId, driver| PerformedEffect::EngineStarted {
             context: context.clone(),
             driver,
@@ -311,23 +311,26 @@ mod tests {
         for (effects, rule) in [
             (
                 vec![
-                    engine(&context, one),
+                    engine(&context, first),
                     engine(&ContextId::new("b"), two),
-                    job(one),
+                    job(first),
                 ],
                 None,
             ),
             (
-                vec![engine(&context, one), engine(&context, two)],
+                vec![engine(&context, first), engine(&context, two)],
                 Some("engine"),
             ),
-            (vec![job(one), job(one)], Some("job")),
+            (vec![job(first), job(first)], Some("job")),
         ] {
             let mut history = History::cluster(NoDoubleRun::default(), vec![]);
             for effect in &effects {
                 history.performed_effect(1, effect);
             }
-            let found = history.verdict().err().map(|one| one.fingerprint);
+            let found = history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint);
             assert_eq!(found, rule.map(|rule| format!("no_double_run/{rule}")));
         }
     }

@@ -49,12 +49,12 @@ impl Oracle for NoStaleEffect {
                 node,
                 output: Output::Effect(effect),
             } => match facts.last_at_node(*node) {
-                Some(process) => self.wanted(at, process, effect, facts),
+                Some(process) => self.check_requested(at, process, effect, facts),
                 None => Ok(()),
             },
             Observation::Deed {
                 deed: performed, ..
-            } => self.done(at, performed),
+            } => self.check_performed(at, performed),
             _ => Ok(()),
         }
     }
@@ -70,14 +70,14 @@ impl NoStaleEffect {
         for change in &facts.changes {
             match change {
                 Change::Context(id, step) => {
-                    if let Some(intent) = step.now().and_then(|one| one.intent.as_ref()) {
+                    if let Some(intent) = step.now().and_then(|context| context.intent.as_ref()) {
                         let key = (id.clone(), intent.number);
                         let recorded = || (intent.kind.clone(), at);
                         self.intents.entry(key).or_insert_with(recorded);
                     }
                 }
                 Change::Owner(id, step) => {
-                    if let Some(owner) = step.now().and_then(|one| one.owner.as_ref()) {
+                    if let Some(owner) = step.now().and_then(|record| record.owner.as_ref()) {
                         self.owners.insert((id.clone(), owner.driver));
                     }
                 }
@@ -86,7 +86,13 @@ impl NoStaleEffect {
         }
     }
 
-    fn wanted(&self, at: Time, process: &Process, effect: &Effect, facts: &Facts) -> CheckResult {
+    fn check_requested(
+        &self,
+        at: Time,
+        process: &Process,
+        effect: &Effect,
+        facts: &Facts,
+    ) -> CheckResult {
         match effect {
             Effect::Launch { context, intent } => {
                 let recorded = self.intents.get(&(context.id.clone(), *intent));
@@ -132,7 +138,7 @@ impl NoStaleEffect {
                 let current = record.and_then(|record| record.value.owner.as_ref());
                 // A predecessor of the owner was declared lost.
                 if current.is_none_or(|current| current.driver == owner.driver) {
-                    self.had_its_time(at, process, context, *intent, facts)?;
+                    self.check_stop_timeout(at, process, context, *intent, facts)?;
                 }
             }
             Effect::StartJob { job } => self.starts_job(at, process, job, facts)?,
@@ -186,7 +192,7 @@ impl NoStaleEffect {
     }
 
     /// E5, E8: a driver that was not declared lost is asked to stop before it is killed.
-    fn had_its_time(
+    fn check_stop_timeout(
         &self,
         at: Time,
         process: &Process,
@@ -195,8 +201,8 @@ impl NoStaleEffect {
         facts: &Facts,
     ) -> CheckResult {
         let owner = facts.records.owners.get(context);
-        let given_up = owner.is_none_or(|owner| owner.value.owner.is_none());
-        let told = match self.intents.get(&(context.clone(), intent)) {
+        let is_lost = owner.is_none_or(|owner| owner.value.owner.is_none());
+        let asked_ago = match self.intents.get(&(context.clone(), intent)) {
             Some((IntentKind::Stop, recorded)) => Some(at.since(*recorded)),
             _ if facts.is_moving(context) => facts
                 .records
@@ -209,17 +215,17 @@ impl NoStaleEffect {
         ensure!(
             NAME,
             at,
-            given_up || !facts.true_times() || told.is_some_and(|told| told >= wait),
+            is_lost || !facts.true_times() || asked_ago.is_some_and(|asked_ago| asked_ago >= wait),
             "kill too soon",
             "{} killed the driver of context {context} before context-stop had passed (asked to \
              stop: {})",
             process.name,
-            ago(told)
+            ago(asked_ago)
         );
         Ok(())
     }
 
-    fn done(&self, at: Time, effect: &PerformedEffect) -> CheckResult {
+    fn check_performed(&self, at: Time, effect: &PerformedEffect) -> CheckResult {
         match effect {
             PerformedEffect::DriverStarted {
                 context, intent, ..
@@ -415,7 +421,7 @@ mod tests {
                 owner,
             })
         };
-        for (told, waits, good) in [
+        for (asked_ago, waits, good) in [
             (true, 15_000, true),
             (true, 5_000, false),
             (false, 15_000, false),
@@ -423,7 +429,7 @@ mod tests {
             let mut history = cluster();
             history.takes_context(1, "a");
             history.wait(60_000);
-            if told {
+            if asked_ago {
                 let stop = Intent {
                     kind: IntentKind::Stop,
                     ..launch(2)
@@ -435,8 +441,8 @@ mod tests {
             }
             history
                 .wait(waits)
-                .output(1, &kill(if told { 2 } else { 1 }));
-            assert_eq!(history.verdict().is_ok(), good, "{told} {waits}");
+                .output(1, &kill(if asked_ago { 2 } else { 1 }));
+            assert_eq!(history.verdict().is_ok(), good, "{asked_ago} {waits}");
         }
     }
 }

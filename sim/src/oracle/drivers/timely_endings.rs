@@ -136,7 +136,11 @@ fn has_served(since: Time, facts: &Facts) -> bool {
 }
 
 fn only_drivers_crashed(facts: &Facts) -> bool {
-    let mut begun = facts.envelope.troubles().iter().filter_map(|it| it.index);
+    let mut begun = facts
+        .envelope
+        .disruptions()
+        .iter()
+        .filter_map(|it| it.index);
     begun.all(|index| {
         matches!(
             facts.faults.get(index),

@@ -129,7 +129,7 @@ impl TimelyExpiry {
                     }
                 }
                 Change::Life(_, step) => {
-                    let phase = step.now().map(|process| &process.phase);
+                    let phase = step.now().map(|status| &status.phase);
                     if matches!(phase, Some(DriverPhase::Ended { orderly: true, .. }))
                         && let Some(driver) = facts.process(written.by.incarnation)
                         && let Some(attempt) = self.attempts.get(&driver.node)
@@ -189,7 +189,8 @@ impl Attempt {
 
     fn check_graceful_end(&self, at: Time, written: &Written<'_>, facts: &Facts) -> CheckResult {
         let context = facts.records.contexts.get(&self.context);
-        let Some(context) = context.filter(|one| one.value.state != ContextState::Stopping) else {
+        let Some(context) = context.filter(|context| context.value.state != ContextState::Stopping)
+        else {
             return Ok(());
         };
         let idle = self.stopped_after.unwrap_or_default();

@@ -123,7 +123,7 @@ impl TruthfulEndings {
         let Some(DriverPhase::Ended {
             orderly: false,
             error,
-        }) = step.now().map(|process| &process.phase)
+        }) = step.now().map(|status| &status.phase)
         else {
             return Ok(());
         };

@@ -131,16 +131,16 @@ impl TruthfulSilence {
         let tenure = records.singleton.as_ref()?;
         let holder = facts.process(tenure.value.holder.incarnation)?;
         let driver = owner.value.owner.as_ref()?.driver;
-        let heard = self.heartbeats.get(&(holder.node, driver));
+        let series = self.heartbeats.get(&(holder.node, driver));
         let can_know =
             |span| holder.is_alive() && facts.true_times() && facts.sound(holder.node, span);
         let recent = percent(timeout(facts), 95);
         let slack = SLACK + facts.times.store_heartbeat_interval();
-        if let Some(heard) = heard.filter(|heard| at.since(heard.end) < recent) {
-            return (at.since(heard.start.max(owner.at)) > slack && can_know(slack))
+        if let Some(series) = series.filter(|series| at.since(series.end) < recent) {
+            return (at.since(series.start.max(owner.at)) > slack && can_know(slack))
                 .then_some(false);
         }
-        let last = heard.map(|heard| heard.end);
+        let last = series.map(|series| series.end);
         let mut due = timeout(facts) + slack;
         if last.is_none_or(|last| status.at.since(last) > recent) {
             due += facts.times.driver_store_heartbeat_interval();

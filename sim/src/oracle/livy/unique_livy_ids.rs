@@ -72,7 +72,7 @@ impl Oracle for UniqueLivyIds {
             what,
             Request::CreateBatch { .. } | Request::CreateSession { .. }
         );
-        let told = match outcome {
+        let reported = match outcome {
             Ok(report) if creates => Some((report.object.id, None)),
             Ok(report) if matches!(what, Request::PostStatement { .. }) => {
                 let number = report.statements.first().map(|posted| posted.number);
@@ -88,9 +88,9 @@ impl Oracle for UniqueLivyIds {
         ensure!(
             NAME,
             at,
-            told == stored,
+            reported == stored,
             "answer",
-            "a request {} got {told:?}, but it created {stored:?}",
+            "a request {} got {reported:?}, but it created {stored:?}",
             describe::request(what)
         );
         Ok(())

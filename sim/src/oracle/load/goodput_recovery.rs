@@ -41,7 +41,7 @@ impl Oracle for GoodputRecovery {
         let mut faults = facts.faults.iter().map(envelope::classes);
         let limit = match faults.all(|classes| classes == envelope::STORE) {
             true => RECOVERY_MAX,
-            false => RECOVERY_MAX + liveness::membership_bound(facts),
+            false => RECOVERY_MAX + liveness::membership_limit(facts),
         };
         let slots = facts.limits.jobs_per_context;
         let Some(what) = facts.load.shortfall(slots, healed.after(limit), at) else {

@@ -63,7 +63,7 @@ impl Oracle for Convergence {
                 }
                 Ok(())
             }
-            Observation::Views { views } => self.looks(at, views, facts),
+            Observation::Views { views } => self.check_sample(at, views, facts),
             _ => Ok(()),
         }
     }
@@ -78,16 +78,21 @@ impl Oracle for Convergence {
 }
 
 impl Convergence {
-    fn looks(&mut self, at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
+    fn check_sample(
+        &mut self,
+        at: Time,
+        views: &[(NodeId, ClusterView)],
+        facts: &Facts,
+    ) -> CheckResult {
         let healed = matches!(facts.phase.0, Phase::Converge | Phase::Final);
         // Servers that restart themselves do not reset this time.
-        let calm = facts.envelope.healed_since().map(|since| at.since(since));
-        let membership_due = calm.is_some_and(|calm| calm > liveness::membership_bound(facts));
+        let quiet = facts.envelope.healed_since().map(|since| at.since(since));
+        let membership_due = quiet.is_some_and(|quiet| quiet > liveness::membership_limit(facts));
         if !healed && !membership_due {
             excused!(NAME, "membership");
             return Ok(());
         }
-        if healed && liveness::is_never_founded(facts) {
+        if healed && liveness::cannot_bootstrap(facts) {
             excused!(NAME, "membership", "records");
             self.waits = None;
             return Ok(());
@@ -97,15 +102,15 @@ impl Convergence {
         // be dead.
         let nobody = facts.servers().next().is_none();
         let may_be_stuck = facts.mixed || nobody || (healed && liveness::excuse(facts).is_some());
-        let founded = facts.records.cluster.is_some() || healed;
+        let is_bootstrapped = facts.records.cluster.is_some() || healed;
         ensure_unless!(
-            may_be_stuck || !founded,
+            may_be_stuck || !is_bootstrapped,
             NAME,
             at,
             membership.is_none() || !membership_due,
             "membership",
             "{:.3?} after the last fault, {}",
-            calm.unwrap_or_default(),
+            quiet.unwrap_or_default(),
             membership.clone().unwrap_or_default()
         );
         if !healed {
@@ -113,8 +118,8 @@ impl Convergence {
         }
         self.waits = membership.or_else(|| records(views, facts));
         // The latest request gets as much time as those open when the faults ended.
-        let idle = calm.map(|calm| calm.min(at.since(facts.asked)));
-        let due = idle.is_some_and(|idle| idle > liveness::records_bound(facts))
+        let idle = quiet.map(|quiet| quiet.min(at.since(facts.asked)));
+        let due = idle.is_some_and(|idle| idle > liveness::records_limit(facts))
             && at.since(facts.progressed) > PROGRESS + restart_delay(facts);
         ensure_unless!(
             may_be_stuck,
@@ -123,7 +128,7 @@ impl Convergence {
             self.waits.is_none() || !due || liveness::working(facts).is_some(),
             "records",
             "{:.3?} after the last fault, {}",
-            calm.unwrap_or_default(),
+            quiet.unwrap_or_default(),
             self.waits.clone().unwrap_or_default()
         );
         Ok(())
@@ -135,27 +140,27 @@ impl Convergence {
             return Some("there is no cluster".to_owned());
         };
         let live: BTreeSet<&Identity> = facts.servers().map(|process| &process.identity).collect();
-        let listed: BTreeSet<&Identity> = roster.listed.iter().collect();
-        if live != listed {
+        let members: BTreeSet<&Identity> = roster.listed.iter().collect();
+        if live != members {
             return Some(format!(
                 "the live servers ({}) are not the members ({})",
                 list(&live),
-                list(&listed)
+                list(&members)
             ));
         }
-        let Some(office) = facts.records.singleton.as_ref().map(|one| &one.value) else {
+        let Some(tenure) = facts.records.singleton.as_ref().map(|stored| &stored.value) else {
             return Some("no server holds the singleton".to_owned());
         };
-        if !listed.contains(&office.holder) {
+        if !members.contains(&tenure.holder) {
             return Some(format!(
                 "the singleton holder {} is not a member",
-                office.holder
+                tenure.holder
             ));
         }
-        if self.ready.get(&office.holder.incarnation) != Some(&office.epoch) {
+        if self.ready.get(&tenure.holder.incarnation) != Some(&tenure.epoch) {
             return Some(format!(
                 "the singleton holder {} does not serve in epoch {}",
-                office.holder, office.epoch
+                tenure.holder, tenure.epoch
             ));
         }
         let of_server = |(node, view): &&(NodeId, ClusterView)| {
@@ -165,23 +170,33 @@ impl Convergence {
             })
         };
         let mut servers = views.iter().filter(of_server);
-        servers.find_map(|(_, view)| disagrees(view, roster, office.epoch, facts))
+        servers.find_map(|(_, view)| difference(view, roster, tenure.epoch, facts))
     }
 }
 
 /// The longest backoff of a context that is restarting. Queued jobs can stop their context one after
 /// another, long after they were submitted.
 fn restart_delay(facts: &Facts) -> Duration {
-    let contexts = facts.records.contexts.values().map(|one| &one.value);
+    let contexts = facts
+        .records
+        .contexts
+        .values()
+        .map(|context| &context.value);
     contexts
-        .filter(|one| one.state == ContextState::Restarting)
-        .filter_map(|one| Some(one.restart_policy()?.backoff(one.restarts().consecutive)))
+        .filter(|context| context.state == ContextState::Restarting)
+        .filter_map(|context| {
+            Some(
+                context
+                    .restart_policy()?
+                    .backoff(context.restarts().consecutive),
+            )
+        })
         .max()
         .unwrap_or_default()
 }
 
 /// How a server's view differs from the store.
-fn disagrees(
+fn difference(
     view: &ClusterView,
     roster: &doyen_core::records::cluster::Roster,
     epoch: Epoch,
@@ -195,21 +210,21 @@ fn disagrees(
         ));
     }
     // A vanished joiner is forgotten only with the next generation.
-    let gone = |one: &MemberView| {
-        let process = facts.process(one.identity.incarnation);
-        one.status == Status::Joining && process.is_none_or(|process| !process.is_alive())
+    let gone = |member: &MemberView| {
+        let process = facts.process(member.identity.incarnation);
+        member.status == Status::Joining && process.is_none_or(|process| !process.is_alive())
     };
     let servers = view.members.iter();
-    let servers = servers.filter(|one| one.role == Role::Server && !gone(one));
-    let odd = servers
+    let servers = servers.filter(|member| member.role == Role::Server && !gone(member));
+    let unsettled = servers
         .clone()
-        .find(|one| !one.reachable || one.status != Status::Up);
-    if let Some(odd) = odd {
+        .find(|member| !member.reachable || member.status != Status::Up);
+    if let Some(unsettled) = unsettled {
         return Some(format!(
             "{name} sees {} as {:?} and {}",
-            odd.identity,
-            odd.status,
-            if odd.reachable {
+            unsettled.identity,
+            unsettled.status,
+            if unsettled.reachable {
                 "reachable"
             } else {
                 "unreachable"
@@ -248,9 +263,9 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
         let owner = records
             .owners
             .get(id)
-            .and_then(|one| one.value.owner.as_ref());
+            .and_then(|record| record.value.owner.as_ref());
         let process = owner
-            .and_then(|one| facts.process(one.driver))
+            .and_then(|owner| facts.process(owner.driver))
             .filter(|process| process.is_alive());
         let idle = context.intent.is_none() && context.ending.is_none();
         let status = records.driver_status(id);
@@ -269,16 +284,20 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
             ));
         };
         let shows = |view: &ClusterView| {
-            view.members.iter().any(|one| {
-                one.identity.incarnation == process.identity.incarnation && one.status == Status::Up
+            view.members.iter().any(|member| {
+                member.identity.incarnation == process.identity.incarnation
+                    && member.status == Status::Up
             })
         };
-        let is_server =
-            |view: &ClusterView| facts.servers().any(|one| one.identity == view.identity);
-        let blind = views
+        let is_server = |view: &ClusterView| {
+            facts
+                .servers()
+                .any(|server| server.identity == view.identity)
+        };
+        let unaware = views
             .iter()
             .find(|(_, view)| is_server(view) && !shows(view));
-        if let Some((_, view)) = blind {
+        if let Some((_, view)) = unaware {
             return Some(format!(
                 "{} does not show {} as Up",
                 facts.name(&view.identity),
@@ -286,14 +305,14 @@ fn records(views: &[(NodeId, ClusterView)], facts: &Facts) -> Option<String> {
             ));
         }
     }
-    let open = |one: &&std::rc::Rc<
+    let open = |job: &&std::rc::Rc<
         crate::oracle::support::records::StoredRecord<doyen_core::records::job::JobRecord>,
     >| {
-        let owner = records.owners.get(&one.value.context);
-        let owned = owner.is_some_and(|one| one.value.owner.is_some());
-        let runs = one.value.state == JobState::Running;
-        let waits = one.value.state == JobState::Submitted && !(owned && one.value.queued);
-        waits || (runs && (!owned || one.value.kill))
+        let owner = records.owners.get(&job.value.context);
+        let owned = owner.is_some_and(|record| record.value.owner.is_some());
+        let runs = job.value.state == JobState::Running;
+        let waits = job.value.state == JobState::Submitted && !(owned && job.value.queued);
+        waits || (runs && (!owned || job.value.kill))
     };
     let job = records.jobs.values().find(open)?;
     let id = &job.value.id;

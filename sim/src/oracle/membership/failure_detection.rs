@@ -38,11 +38,11 @@ pub(crate) struct FailureDetection {
 /// What one server incarnation has received.
 #[derive(Debug, Default)]
 struct Observer {
-    heard: Vec<Heartbeat>,
+    received: Vec<Heartbeat>,
     /// When its current pause began, in simulated time.
     stopped: Option<Time>,
     /// When it last resumed from a long pause, and its own clock when that pause began.
-    woke: Option<(Time, Time)>,
+    resumed: Option<(Time, Time)>,
     /// An address that refused a connection or answered as another incarnation, and when.
     proof: Option<(Address, Time)>,
 }
@@ -50,11 +50,11 @@ struct Observer {
 /// The latest new heartbeat from another server.
 #[derive(Debug)]
 struct Heartbeat {
-    who: Incarnation,
+    sender: Incarnation,
     sequence: u64,
     at: Time,
     /// Like `at`, but counting old heartbeats that look new to a receiver that forgot the sender.
-    perhaps: Time,
+    latest_possible: Time,
     /// No heartbeat arrived since the sender was marked unreachable.
     missed: bool,
     /// The receiver may have forgotten the sender's earlier heartbeats.
@@ -67,7 +67,7 @@ impl Oracle for FailureDetection {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFECYCLE | kinds::BEAT | kinds::LINK | kinds::EVENT | kinds::PLAN
+        kinds::LIFECYCLE | kinds::HEARTBEAT | kinds::LINK | kinds::EVENT | kinds::PLAN
     }
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
@@ -80,14 +80,14 @@ impl Oracle for FailureDetection {
                 } else if let Some(since) = observer.stopped.take()
                     && at.since(since) >= LONG
                 {
-                    let slept = facts.last_at_node(*node).map(|process| process.clock);
-                    observer.woke = Some((at, slept.unwrap_or_default()));
+                    let paused_at = facts.last_at_node(*node).map(|process| process.clock);
+                    observer.resumed = Some((at, paused_at.unwrap_or_default()));
                 }
             }
             Observation::Input { node, clock, input } => {
                 let observer = self.of(*node);
                 match input {
-                    Input::Beat(beat) => observer.hears(*clock, beat, facts),
+                    Input::Beat(heartbeat) => observer.on_heartbeat(*clock, heartbeat, facts),
                     Input::Link(LinkEvent::Refused { address }) => {
                         observer.proof = Some((address.clone(), *clock));
                     }
@@ -102,10 +102,13 @@ impl Oracle for FailureDetection {
                     return Ok(());
                 };
                 match output {
-                    Output::Event(event) => self.of(*node).says(at, process, event, facts)?,
+                    Output::Event(event) => {
+                        self.of(*node).check_event(at, process, event, facts)?;
+                    }
                     Output::Beat(plan) => {
-                        if let Some(beat) = &plan.beat {
-                            self.of(*node).beats(at, process, beat, facts)?;
+                        if let Some(heartbeat) = &plan.beat {
+                            self.of(*node)
+                                .check_heartbeat(at, process, heartbeat, facts)?;
                         }
                     }
                     _ => {}
@@ -128,38 +131,40 @@ impl FailureDetection {
 }
 
 impl Observer {
-    fn last(&self, who: &Identity) -> Option<&Heartbeat> {
-        self.heard.iter().find(|one| one.who == who.incarnation)
+    fn last(&self, sender: &Identity) -> Option<&Heartbeat> {
+        self.received
+            .iter()
+            .find(|heartbeat| heartbeat.sender == sender.incarnation)
     }
 
-    fn hears(&mut self, clock: Time, beat: &Beat, facts: &Facts) {
+    fn on_heartbeat(&mut self, clock: Time, beat: &Beat, facts: &Facts) {
         // A full detector forgets the incarnations that are not members.
-        let may_be_evicted = self.heard.len() + facts.seeds.len() >= FOLLOWED_MAX
+        let may_be_evicted = self.received.len() + facts.seeds.len() >= FOLLOWED_MAX
             && facts
                 .roster()
                 .is_none_or(|roster| !roster.lists(&beat.from));
-        let mut heard = self.heard.iter_mut();
+        let mut received = self.received.iter_mut();
         let new = Heartbeat {
-            who: beat.from.incarnation,
+            sender: beat.from.incarnation,
             sequence: beat.sequence,
             at: clock,
-            perhaps: clock,
+            latest_possible: clock,
             missed: false,
             forgotten: false,
         };
-        match heard.find(|one| one.who == new.who) {
+        match received.find(|heartbeat| heartbeat.sender == new.sender) {
             Some(last) if last.sequence >= new.sequence => {
                 if last.forgotten || may_be_evicted {
-                    last.perhaps = clock;
+                    last.latest_possible = clock;
                     last.missed = false;
                 }
             }
             Some(last) => *last = new,
-            None => self.heard.push(new),
+            None => self.received.push(new),
         }
     }
 
-    fn says(
+    fn check_event(
         &mut self,
         at: Time,
         process: &Process,
@@ -172,12 +177,12 @@ impl Observer {
         let true_clock = || facts.envelope.spared(at, span, envelope::CLOCK, node);
         match event {
             ClusterEvent::RosterChanged { .. } | ClusterEvent::SingletonMoved { .. } => {
-                for one in &mut self.heard {
-                    one.forgotten = true;
+                for heartbeat in &mut self.received {
+                    heartbeat.forgotten = true;
                 }
             }
             ClusterEvent::Unreachable { member } => {
-                let detection = percent(facts.times.unreachable_after(), 95);
+                let timeout = percent(facts.times.unreachable_after(), 95);
                 let proved = self
                     .proof
                     .as_ref()
@@ -187,35 +192,35 @@ impl Observer {
                     facts.mixed,
                     NAME,
                     at,
-                    proved || silent.is_none_or(|silent| silent >= detection),
+                    proved || silent.is_none_or(|silent| silent >= timeout),
                     "heard lately",
                     "{} marked {member} unreachable, though its last heartbeat arrived {}",
                     process.name,
                     ago(silent)
                 );
                 // A member that was already silent before the pause stays silent.
-                let heard = self
-                    .last(member)
-                    .map(|last| last.at)
-                    .or(process.began_clock);
-                let missed = |slept: Time| slept.since(heard.unwrap_or_default()) >= detection;
-                let woke = self.woke.filter(|(_, slept)| !missed(*slept));
-                let woke = woke.map(|(woke, _)| at.since(woke));
-                if woke.is_some() {
+                let last = self.last(member).map(|last| last.at);
+                let received = last.or(process.began_clock).unwrap_or_default();
+                let missed = |paused_at: Time| paused_at.since(received) >= timeout;
+                let resumed = self.resumed.filter(|(_, paused_at)| !missed(*paused_at));
+                let resumed = resumed.map(|(resumed, _)| at.since(resumed));
+                if resumed.is_some() {
                     ensure_unless!(
                         facts.mixed || !true_clock(),
                         NAME,
                         at,
-                        proved || woke >= Some(detection),
+                        proved || resumed >= Some(timeout),
                         "own standstill",
                         "{} marked {member} unreachable, though it had itself been paused until {} \
                          (rule S5)",
                         process.name,
-                        ago(woke)
+                        ago(resumed)
                     );
                 }
-                let mut heard = self.heard.iter_mut();
-                if let Some(last) = heard.find(|one| one.who == member.incarnation) {
+                let mut received = self.received.iter_mut();
+                if let Some(last) =
+                    received.find(|heartbeat| heartbeat.sender == member.incarnation)
+                {
                     last.missed = true;
                     last.forgotten |= proved;
                 }
@@ -238,20 +243,26 @@ impl Observer {
         Ok(())
     }
 
-    fn beats(&self, at: Time, process: &Process, beat: &Beat, facts: &Facts) -> CheckResult {
-        let bound = facts.times.unreachable_after().saturating_add(SLACK);
-        let silent = |one: &&Identity| {
-            let last = self.last(one);
-            last.is_none_or(|last| process.clock.since(last.perhaps) > bound)
+    fn check_heartbeat(
+        &self,
+        at: Time,
+        process: &Process,
+        heartbeat: &Beat,
+        facts: &Facts,
+    ) -> CheckResult {
+        let limit = facts.times.unreachable_after().saturating_add(SLACK);
+        let silent = |member: &&Identity| {
+            let last = self.last(member);
+            last.is_none_or(|last| process.clock.since(last.latest_possible) > limit)
         };
-        let silent = beat.hears.iter().find(silent);
+        let silent = heartbeat.hears.iter().find(silent);
         ensure_unless!(
             facts.mixed || !runs(at, process, facts),
             NAME,
             at,
             silent.is_none(),
             "silent",
-            "{} reports {} as reachable, without a new heartbeat from it for more than {bound:.3?}",
+            "{} reports {} as reachable, without a new heartbeat from it for more than {limit:.3?}",
             process.name,
             or_none(silent)
         );
@@ -275,14 +286,14 @@ mod tests {
     use doyen_core::records::singleton::Epoch;
     use std::sync::Arc;
 
-    fn beat(from: u16, sequence: u64, hears: &[u16]) -> Beat {
+    fn heartbeat(from: u16, sequence: u64, hears: &[u16]) -> Beat {
         Beat {
             from: server(from, 1),
             sequence,
             generation: Generation(3),
             epoch: Epoch(1),
             holder: None,
-            hears: Arc::new(hears.iter().map(|one| server(*one, 1)).collect()),
+            hears: Arc::new(hears.iter().map(|number| server(*number, 1)).collect()),
             store_age_ms: 0,
             vacant: false,
         }
@@ -290,13 +301,13 @@ mod tests {
 
     fn history() -> History {
         let mut history = History::cluster(FailureDetection::default(), vec![]);
-        history.input(1, &Input::Beat(beat(2, 7, &[])));
+        history.input(1, &Input::Beat(heartbeat(2, 7, &[])));
         history
     }
 
-    fn says_heard(history: &mut History) {
+    fn reports_reachable(history: &mut History) {
         let plan = BeatPlan {
-            beat: Some(beat(1, 0, &[2])),
+            beat: Some(heartbeat(1, 0, &[2])),
             targets: Arc::default(),
         };
         history.output(1, &Output::Beat(plan.into()));
@@ -312,9 +323,9 @@ mod tests {
             let mut history = history();
             history
                 .wait(4_000)
-                .input(1, &Input::Beat(beat(2, sequence, &[])));
+                .input(1, &Input::Beat(heartbeat(2, sequence, &[])));
             history.wait(3_000).input(1, &Input::Timeout);
-            says_heard(&mut history);
+            reports_reachable(&mut history);
             assert_eq!(history.verdict().is_ok(), good, "{sequence}");
         }
     }
@@ -342,8 +353,10 @@ mod tests {
         for (millis, good) in [(10, false), (5_000, true)] {
             let mut history = history();
             history.pauses(1, true).wait(9_000).pauses(1, false);
-            history.input(1, &Input::Beat(beat(3, 1, &[]))).wait(millis);
-            history.input(1, &Input::Beat(beat(3, 2, &[])));
+            history
+                .input(1, &Input::Beat(heartbeat(3, 1, &[])))
+                .wait(millis);
+            history.input(1, &Input::Beat(heartbeat(3, 2, &[])));
             history.event(1, unreachable(server(2, 1)));
             assert_eq!(history.verdict().is_ok(), good, "{millis}");
         }
@@ -351,12 +364,12 @@ mod tests {
 
     #[test]
     fn a_member_is_reachable_again_only_after_a_new_heartbeat() {
-        for (beats, good) in [(true, true), (false, false)] {
+        for (heartbeats, good) in [(true, true), (false, false)] {
             let mut history = history();
             history.wait(30_000).input(1, &Input::Timeout);
             history.event(1, unreachable(server(2, 1)));
-            if beats {
-                history.input(1, &Input::Beat(beat(2, 8, &[])));
+            if heartbeats {
+                history.input(1, &Input::Beat(heartbeat(2, 8, &[])));
             }
             let member = server(2, 1);
             history.event(1, ClusterEvent::Reachable { member });

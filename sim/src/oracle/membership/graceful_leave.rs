@@ -29,9 +29,9 @@ const SLACK: Duration = Duration::from_secs(3);
 /// The oracle `graceful_leave`.
 #[derive(Debug, Default)]
 pub(crate) struct GracefulLeave {
-    told: BTreeMap<NodeId, Leaver>,
+    leavers: BTreeMap<NodeId, Leaver>,
     /// When a roster of one member last grew.
-    accompanied: Option<Time>,
+    second_member_joined: Option<Time>,
 }
 
 /// A leaving server.
@@ -65,15 +65,17 @@ impl Oracle for GracefulLeave {
                 // Drivers are exempt: they store the results of their jobs first.
                 let process = facts.at_node(*node);
                 if let Some(process) = process.filter(|process| process.role == Role::Server) {
-                    let listed = facts.roster().map_or(0, |roster| roster.listed.len());
+                    let members = facts.roster().map_or(0, |roster| roster.listed.len());
                     // The response to the commit that added a member may still be in flight.
-                    let call = facts.times.store_timeout();
-                    let lately = self.accompanied.is_some_and(|when| at.since(when) <= call);
-                    self.told.entry(*node).or_insert(Leaver {
+                    let timeout = facts.times.store_timeout();
+                    let lately = self
+                        .second_member_joined
+                        .is_some_and(|when| at.since(when) <= timeout);
+                    self.leavers.entry(*node).or_insert(Leaver {
                         incarnation: process.identity.incarnation,
                         clock: *clock,
                         at,
-                        is_alone: listed <= 1 || lately,
+                        is_alone: members <= 1 || lately,
                     });
                 }
             }
@@ -82,44 +84,44 @@ impl Oracle for GracefulLeave {
                 identity,
                 how,
             } => {
-                let told = self.told.remove(node);
+                let leaver = self.leavers.remove(node);
                 let left = matches!(how, Ended::Stopped(StopReason::Left));
-                if let Some(told) = told.filter(|_| left) {
-                    return left_in_order(at, identity, told.at, facts);
+                if let Some(leaver) = leaver.filter(|_| left) {
+                    return check_left(at, identity, leaver.at, facts);
                 }
             }
             Observation::Store(written) => {
                 let by = written.by;
-                if facts.changes.iter().any(accompanies) {
-                    self.accompanied = Some(at);
+                if facts.changes.iter().any(adds_second_member) {
+                    self.second_member_joined = Some(at);
                 }
-                if facts.changes.iter().any(|change| grants(change, by)) {
+                if facts.changes.iter().any(|change| is_hand_over(change, by)) {
                     self.drained(at, by, facts)?;
                 }
             }
             Observation::Views { views } => {
-                for (node, told) in &self.told {
+                for (node, leaver) in &self.leavers {
                     let process = facts.at_node(*node);
-                    let Some(process) =
-                        process.filter(|one| one.identity.incarnation == told.incarnation)
+                    let Some(process) = process
+                        .filter(|process| process.identity.incarnation == leaver.incarnation)
                     else {
                         continue;
                     };
-                    let bound = facts.times.shutdown_timeout().saturating_add(SLACK);
+                    let limit = facts.times.shutdown_timeout().saturating_add(SLACK);
                     let classes = envelope::STOPPED | envelope::CLOCK;
                     let runs = facts.envelope.spared(at, SLACK, classes, *node);
-                    let took = process.clock.since(told.clock);
+                    let took = process.clock.since(leaver.clock);
                     ensure_unless!(
                         !runs || facts.mixed,
                         NAME,
                         at,
-                        took <= bound,
+                        took <= limit,
                         "stays",
                         "{} was asked to leave {took:.3?} ago and is still running",
                         process.name
                     );
                     if let Some((_, view)) = views.iter().find(|(of, _)| of == node) {
-                        shows_it(at, process, view)?;
+                        check_view(at, process, view)?;
                     }
                 }
             }
@@ -130,12 +132,12 @@ impl Oracle for GracefulLeave {
 }
 
 /// Checks what a leaving server reports about itself.
-fn shows_it(at: Time, process: &Process, view: &ClusterView) -> CheckResult {
+fn check_view(at: Time, process: &Process, view: &ClusterView) -> CheckResult {
     let own = view
         .members
         .iter()
-        .find(|one| one.identity == process.identity);
-    let status = own.map(|one| one.status);
+        .find(|member| member.identity == process.identity);
+    let status = own.map(|member| member.status);
     ensure!(
         NAME,
         at,
@@ -151,9 +153,10 @@ fn shows_it(at: Time, process: &Process, view: &ClusterView) -> CheckResult {
 impl GracefulLeave {
     /// S3: a holder serves for `drain-delay` before it hands over, unless it was the only member.
     fn drained(&self, at: Time, by: &Identity, facts: &Facts) -> CheckResult {
-        let mut told = self.told.values();
-        let told = told.find(|one| one.incarnation == by.incarnation && !one.is_alone);
-        let Some(waited) = told.map(|told| at.since(told.at)) else {
+        let mut leavers = self.leavers.values();
+        let leaver =
+            leavers.find(|leaver| leaver.incarnation == by.incarnation && !leaver.is_alone);
+        let Some(waited) = leaver.map(|leaver| at.since(leaver.at)) else {
             return Ok(());
         };
         let wait = percent(facts.times.drain_delay, 95);
@@ -173,8 +176,8 @@ impl GracefulLeave {
 }
 
 /// Whether this change is a hand-over by the server `by`.
-fn grants(change: &Change, by: &Identity) -> bool {
-    let holds = |one: Option<&SingletonRecord>| one.map(|one| one.holder == *by);
+fn is_hand_over(change: &Change, by: &Identity) -> bool {
+    let holds = |record: Option<&SingletonRecord>| record.map(|record| record.holder == *by);
     match change {
         Change::Singleton(step) => {
             holds(step.was()) == Some(true) && holds(step.now()) == Some(false)
@@ -184,8 +187,9 @@ fn grants(change: &Change, by: &Identity) -> bool {
 }
 
 /// Whether this change adds members to a roster of one.
-fn accompanies(change: &Change) -> bool {
-    let count = |one: Option<&ClusterRecord>| one.map_or(0, |one| one.roster.listed.len());
+fn adds_second_member(change: &Change) -> bool {
+    let count =
+        |record: Option<&ClusterRecord>| record.map_or(0, |record| record.roster.listed.len());
     match change {
         Change::Cluster(step) => count(step.was()) == 1 && count(step.now()) > 1,
         _ => false,
@@ -193,25 +197,25 @@ fn accompanies(change: &Change) -> bool {
 }
 
 /// Checks that a server that left is neither holder nor member, if another member could take over.
-fn left_in_order(at: Time, identity: &Identity, since: Time, facts: &Facts) -> CheckResult {
+fn check_left(at: Time, identity: &Identity, since: Time, facts: &Facts) -> CheckResult {
     let holds = facts.holder() == Some(identity);
     let since_long = |process: &Process| {
         process.is_alive() && process.began.after(facts.times.unreachable_after()) < since
     };
-    let heir = facts.roster().is_some_and(|roster| {
-        let mut others = roster.listed.iter().filter(|one| *one != identity);
-        others.any(|one| facts.process(one.incarnation).is_some_and(since_long))
+    let has_successor = facts.roster().is_some_and(|roster| {
+        let mut others = roster.listed.iter().filter(|member| *member != identity);
+        others.any(|member| facts.process(member.incarnation).is_some_and(since_long))
     });
     let span = at
         .since(since)
         .saturating_add(facts.times.unreachable_after());
-    let calm = facts.envelope.free_of(
+    let quiet = facts.envelope.free_of(
         at,
         span,
         envelope::ANY & !envelope::ORDERLY & !envelope::LAUNCH,
     );
     ensure_unless!(
-        !heir || !calm,
+        !has_successor || !quiet,
         NAME,
         at,
         !holds,
@@ -219,15 +223,15 @@ fn left_in_order(at: Time, identity: &Identity, since: Time, facts: &Facts) -> C
         "{identity} left without handing the singleton over, though another member could take it"
     );
     // A server that just became a member may not know it yet.
-    let listed = facts.records.cluster.as_ref().is_some_and(|cluster| {
+    let is_member = facts.records.cluster.as_ref().is_some_and(|cluster| {
         let known = since.since(cluster.at) > facts.times.unreachable_after();
         known && cluster.value.roster.lists(identity)
     });
     ensure_unless!(
-        !heir || !calm,
+        !has_successor || !quiet,
         NAME,
         at,
-        !listed,
+        !is_member,
         "still listed",
         "{identity} exited while still a member, though another member could have removed it"
     );

@@ -43,11 +43,11 @@ impl Oracle for JoinLiveness {
                 .envelope
                 .spared(at, span, envelope::STORE, process.node)
         };
-        let able = facts.servers().filter(has_store);
-        let (listed, new): (Vec<_>, Vec<_>) =
-            able.partition(|process| roster.lists(&process.identity));
-        let bound = facts.times.join_retry.saturating_add(SLACK);
-        let is_excused = listed.is_empty() || facts.mixed || !only_the_store(at, span, facts);
+        let with_store = facts.servers().filter(has_store);
+        let (members, new): (Vec<_>, Vec<_>) =
+            with_store.partition(|process| roster.lists(&process.identity));
+        let limit = facts.times.join_retry.saturating_add(SLACK);
+        let is_excused = members.is_empty() || facts.mixed || !only_the_store(at, span, facts);
         for joiner in facts
             .servers()
             .filter(|process| !roster.lists(&process.identity))
@@ -68,7 +68,7 @@ impl Oracle for JoinLiveness {
                 process.leaves,
                 NAME,
                 at,
-                at.since(since) <= bound,
+                at.since(since) <= limit,
                 "kept out",
                 "{} has been trying to join for {:.3?}, though the only fault is that other \
                  servers lack the store",
@@ -82,9 +82,9 @@ impl Oracle for JoinLiveness {
 
 /// Whether the only injected faults within `span` were store faults.
 fn only_the_store(at: Time, span: Duration, facts: &Facts) -> bool {
-    facts.envelope.troubles().iter().all(|one| {
-        let is_over = one.until.is_some_and(|until| until.after(span) < at);
-        is_over || one.classes == envelope::STORE || one.classes & envelope::SELF != 0
+    facts.envelope.disruptions().iter().all(|disruption| {
+        let is_over = disruption.until.is_some_and(|until| until.after(span) < at);
+        is_over || disruption.classes == envelope::STORE || disruption.classes & envelope::SELF != 0
     })
 }
 
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_joiner_is_admitted_in_time_though_others_lack_the_store() {
-        for (without, waits, listed, good) in [
+        for (without, waits, members, good) in [
             (&[2][..], 10_000, false, true),
             (&[2], 30_000, false, false),
             (&[2], 30_000, true, true),
@@ -104,14 +104,14 @@ mod tests {
             (&[4], 30_000, false, true),
             (&[1, 2, 3], 30_000, false, true),
         ] {
-            let away = FaultKind::StoreAway {
+            let outage = FaultKind::StoreAway {
                 targets: Vec::new(),
                 refuses: false,
             };
-            let mut history = History::cluster(JoinLiveness::default(), vec![away]);
+            let mut history = History::cluster(JoinLiveness::default(), vec![outage]);
             history.fault(0, true, without);
             history.begins(4, 1).wait(20_000).looks();
-            if listed {
+            if members {
                 let all = [1, 2, 3, 4].map(|number| server(number, 1));
                 history.rosters(&server(1, 1), 4, all.to_vec());
             }
@@ -119,7 +119,7 @@ mod tests {
             assert_eq!(
                 history.verdict().is_ok(),
                 good,
-                "{without:?} {waits} {listed}"
+                "{without:?} {waits} {members}"
             );
         }
     }

@@ -27,11 +27,11 @@ const NAME: &str = "join_safety";
 #[derive(Debug, Default)]
 pub(crate) struct JoinSafety {
     /// The latest heartbeat that each server received from each other one.
-    told: BTreeMap<Incarnation, BTreeMap<Incarnation, Heartbeat>>,
+    received: BTreeMap<Incarnation, BTreeMap<Incarnation, Heartbeat>>,
     /// The generation that each joiner last named to each server.
     asked: BTreeMap<(Incarnation, Incarnation), Generation>,
     /// Violations in transactions that were sent. They count only if the transaction commits.
-    doubtful: BTreeMap<TransactionId, String>,
+    uncommitted: BTreeMap<TransactionId, String>,
 }
 
 /// The latest heartbeat that one server received from another.
@@ -55,7 +55,7 @@ impl Oracle for JoinSafety {
     }
 
     fn listens(&self) -> u32 {
-        kinds::BEAT | kinds::MESSAGE | kinds::COMMIT | kinds::EVENT | kinds::STORE
+        kinds::HEARTBEAT | kinds::MESSAGE | kinds::COMMIT | kinds::EVENT | kinds::STORE
     }
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
@@ -63,10 +63,10 @@ impl Oracle for JoinSafety {
             Observation::Input {
                 node,
                 clock,
-                input: Input::Beat(beat),
+                input: Input::Beat(heartbeat),
             } => {
                 if let Some(process) = facts.at_node(*node) {
-                    self.beat(process, *clock, beat);
+                    self.on_heartbeat(process, *clock, heartbeat);
                 }
                 Ok(())
             }
@@ -90,9 +90,11 @@ impl Oracle for JoinSafety {
                 output: Output::Event(event),
             } => {
                 let process = facts.at_node(*node);
-                let told =
-                    process.and_then(|process| self.told.get_mut(&process.identity.incarnation));
-                told.into_iter().for_each(|told| forget(told, event));
+                let received = process
+                    .and_then(|process| self.received.get_mut(&process.identity.incarnation));
+                received
+                    .into_iter()
+                    .for_each(|received| forget(received, event));
                 Ok(())
             }
             Observation::Output {
@@ -100,14 +102,14 @@ impl Oracle for JoinSafety {
                 output: Output::Commit { transaction, .. },
             } => {
                 if let Some(process) = facts.at_node(*node).filter(|_| !facts.mixed)
-                    && let Some(wrong) = self.lists(process, transaction, facts)
+                    && let Some(wrong) = self.wrong_admission(process, transaction, facts)
                 {
-                    self.doubtful.insert(transaction.id.clone(), wrong);
+                    self.uncommitted.insert(transaction.id.clone(), wrong);
                 }
                 Ok(())
             }
             Observation::Store(written) => {
-                let wrong = self.doubtful.remove(&written.transaction.id);
+                let wrong = self.uncommitted.remove(&written.transaction.id);
                 let wrong = wrong.filter(|_| !facts.changes.is_empty());
                 committed(at, written.by, wrong.as_deref(), facts)
             }
@@ -118,64 +120,80 @@ impl Oracle for JoinSafety {
 
 impl Heartbeat {
     /// Whether the receiver may believe that the sender reaches `member`.
-    fn may_hear(&self, one: &Identity) -> bool {
+    fn may_reach(&self, member: &Identity) -> bool {
         let overtaken = self.overtaken.as_ref();
-        self.hears.contains(one) || overtaken.is_some_and(|hears| hears.contains(one))
+        self.hears.contains(member) || overtaken.is_some_and(|hears| hears.contains(member))
     }
 }
 
 impl JoinSafety {
-    fn beat(&mut self, process: &Process, clock: Time, beat: &Beat) {
-        let told = self.told.entry(process.identity.incarnation).or_default();
-        let Some(last) = told.get_mut(&beat.from.incarnation) else {
+    fn on_heartbeat(&mut self, process: &Process, clock: Time, heartbeat: &Beat) {
+        let received = self
+            .received
+            .entry(process.identity.incarnation)
+            .or_default();
+        let Some(last) = received.get_mut(&heartbeat.from.incarnation) else {
             let first = Heartbeat {
-                sequence: beat.sequence,
+                sequence: heartbeat.sequence,
                 clock,
-                hears: beat.hears.clone(),
+                hears: heartbeat.hears.clone(),
                 overtaken: None,
                 lost: false,
             };
-            told.insert(beat.from.incarnation, first);
+            received.insert(heartbeat.from.incarnation, first);
             return;
         };
-        if beat.sequence <= last.sequence {
-            last.overtaken = Some(beat.hears.clone());
+        if heartbeat.sequence <= last.sequence {
+            last.overtaken = Some(heartbeat.hears.clone());
             return;
         }
         last.overtaken = None;
-        last.sequence = beat.sequence;
+        last.sequence = heartbeat.sequence;
         last.clock = clock;
         last.lost = false;
-        if last.hears != beat.hears {
-            last.hears.clone_from(&beat.hears);
+        if last.hears != heartbeat.hears {
+            last.hears.clone_from(&heartbeat.hears);
         }
     }
 
     /// Describes a joiner that this transaction must not admit.
-    fn lists(&self, lister: &Process, transaction: &Transaction, facts: &Facts) -> Option<String> {
-        let put = transaction.operations.iter().find_map(|one| match one {
-            Operation::Put { key, value, .. } if kind(key) == Kind::Cluster => Some(value),
-            _ => None,
-        });
+    fn wrong_admission(
+        &self,
+        admitter: &Process,
+        transaction: &Transaction,
+        facts: &Facts,
+    ) -> Option<String> {
+        let put = transaction
+            .operations
+            .iter()
+            .find_map(|operation| match operation {
+                Operation::Put { key, value, .. } if kind(key) == Kind::Cluster => Some(value),
+                _ => None,
+            });
         let record: ClusterRecord = put?.read().ok()?;
-        let told = self.told.get(&lister.identity.incarnation)?;
-        let old = facts.roster().filter(|old| old.lists(&lister.identity))?;
-        let mut joiners = record.roster.listed.iter().filter(|one| !old.lists(one));
+        let received = self.received.get(&admitter.identity.incarnation)?;
+        let old = facts.roster().filter(|old| old.lists(&admitter.identity))?;
+        let mut joiners = record
+            .roster
+            .listed
+            .iter()
+            .filter(|member| !old.lists(member));
         joiners.find_map(|joiner| {
-            let pair = (lister.identity.incarnation, joiner.incarnation);
+            let pair = (admitter.identity.incarnation, joiner.incarnation);
             let asked = self.asked.get(&pair);
             if asked.is_none_or(|asked| asked.next() != record.roster.generation) {
                 return Some(format!(
                     "{} admitted {joiner} in generation {}, though its join named generation {}",
-                    lister.name,
+                    admitter.name,
                     record.roster.generation,
                     or_none(asked)
                 ));
             }
             // In larger clusters some pairs exchange no heartbeats and rely on gossip.
-            let all_beat = old.listed.len() <= facts.limits.monitored_by.saturating_add(1);
-            let missing = apart(lister, joiner, old, told, facts).filter(|_| all_beat)?;
-            let name = &lister.name;
+            let all_pairs_monitor = old.listed.len() <= facts.limits.monitored_by.saturating_add(1);
+            let missing =
+                apart(admitter, joiner, old, received, facts).filter(|_| all_pairs_monitor)?;
+            let name = &admitter.name;
             Some(format!(
                 "{name} admitted {joiner}, though heartbeats show that it is not connected with \
                  {missing}"
@@ -217,12 +235,12 @@ fn members_before_admission(by: &Identity, facts: &Facts) -> Option<usize> {
 }
 
 /// Applies an event by which a server stops trusting a heartbeat.
-fn forget(told: &mut BTreeMap<Incarnation, Heartbeat>, event: &ClusterEvent) {
-    for (from, told) in told {
-        told.lost |= match event {
+fn forget(received: &mut BTreeMap<Incarnation, Heartbeat>, event: &ClusterEvent) {
+    for (from, heartbeat) in received {
+        heartbeat.lost |= match event {
             ClusterEvent::Unreachable { member } => member.incarnation == *from,
             ClusterEvent::RosterChanged { listed, .. } => {
-                !listed.iter().any(|one| one.incarnation == *from)
+                !listed.iter().any(|member| member.incarnation == *from)
             }
             _ => false,
         };
@@ -231,35 +249,37 @@ fn forget(told: &mut BTreeMap<Incarnation, Heartbeat>, event: &ClusterEvent) {
 
 /// A member that the admitting server is connected with and the joiner is not.
 fn apart(
-    lister: &Process,
+    admitter: &Process,
     joiner: &Identity,
     old: &Roster,
-    told: &BTreeMap<Incarnation, Heartbeat>,
+    received: &BTreeMap<Incarnation, Heartbeat>,
     facts: &Facts,
 ) -> Option<Identity> {
-    let me = &lister.identity;
-    let of_joiner = told.get(&joiner.incarnation);
-    if of_joiner.is_none_or(|of_joiner| !of_joiner.may_hear(me)) {
+    let me = &admitter.identity;
+    let of_joiner = received.get(&joiner.incarnation);
+    if of_joiner.is_none_or(|of_joiner| !of_joiner.may_reach(me)) {
         return Some(me.clone());
     }
-    let detection = facts.times.unreachable_after();
-    let connected = |told: &Heartbeat| {
-        !told.lost && told.hears.contains(me) && lister.clock.since(told.clock) < detection
+    let timeout = facts.times.unreachable_after();
+    let connected = |heartbeat: &Heartbeat| {
+        !heartbeat.lost
+            && heartbeat.hears.contains(me)
+            && admitter.clock.since(heartbeat.clock) < timeout
     };
-    let is_apart = |one: &&Identity| {
+    let is_apart = |member: &&Identity| {
         // The admitting server may have proof that a dead member is dead.
         let is_alive = facts
-            .process(one.incarnation)
+            .process(member.incarnation)
             .is_some_and(Process::is_alive);
-        let Some(of_one) = told.get(&one.incarnation).filter(|_| is_alive) else {
+        let Some(of_member) = received.get(&member.incarnation).filter(|_| is_alive) else {
             return false;
         };
-        let both = of_joiner.is_some_and(|of_joiner| of_joiner.may_hear(one))
-            && of_one.hears.contains(joiner);
-        connected(of_one) && !both
+        let both = of_joiner.is_some_and(|of_joiner| of_joiner.may_reach(member))
+            && of_member.hears.contains(joiner);
+        connected(of_member) && !both
     };
     let others = old.listed.iter();
-    let mut others = others.filter(|one| *one != me && one.address != joiner.address);
+    let mut others = others.filter(|member| *member != me && member.address != joiner.address);
     others.find(is_apart).cloned()
 }
 
@@ -270,22 +290,22 @@ mod tests {
     use doyen_core::records::layout::cluster_key;
     use doyen_core::records::singleton::Epoch;
 
-    fn beats(history: &mut History, from: u16, hears: &[u16]) {
-        let beat = Beat {
+    fn sends_heartbeat(history: &mut History, from: u16, hears: &[u16]) {
+        let heartbeat = Beat {
             from: server(from, 1),
             sequence: 1,
             generation: Generation(3),
             epoch: Epoch(1),
             holder: None,
-            hears: Arc::new(hears.iter().map(|one| server(*one, 1)).collect()),
+            hears: Arc::new(hears.iter().map(|number| server(*number, 1)).collect()),
             store_age_ms: 0,
             vacant: false,
         };
-        history.input(1, &Input::Beat(beat));
+        history.input(1, &Input::Beat(heartbeat));
     }
 
-    fn lists_the_fourth(history: &mut History) {
-        let listed = (1..=4).map(|one| server(one, 1)).collect();
+    fn admits_the_fourth(history: &mut History) {
+        let listed = (1..=4).map(|number| server(number, 1)).collect();
         let generation = Generation(4);
         let record = cluster(Roster { generation, listed });
         let version = history.version_of_cluster();
@@ -314,9 +334,9 @@ mod tests {
         for (generation, good) in [(3, true), (2, false)] {
             let mut history = History::cluster(JoinSafety::default(), vec![]);
             history.begins(4, 1);
-            beats(&mut history, 4, &[1, 2, 3]);
+            sends_heartbeat(&mut history, 4, &[1, 2, 3]);
             asks(&mut history, generation);
-            lists_the_fourth(&mut history);
+            admits_the_fourth(&mut history);
             assert_eq!(history.verdict().is_ok(), good, "{generation}");
         }
     }
@@ -333,11 +353,11 @@ mod tests {
         ] {
             let mut history = History::cluster(JoinSafety::default(), vec![]);
             history.begins(4, 1);
-            beats(&mut history, 2, &[1, 3, 4]);
-            beats(&mut history, 3, &third_hears);
-            beats(&mut history, 4, &joiner_hears);
+            sends_heartbeat(&mut history, 2, &[1, 3, 4]);
+            sends_heartbeat(&mut history, 3, &third_hears);
+            sends_heartbeat(&mut history, 4, &joiner_hears);
             asks(&mut history, 3);
-            lists_the_fourth(&mut history);
+            admits_the_fourth(&mut history);
             let found = history.verdict();
             assert_eq!(found.is_ok(), good, "{joiner_hears:?} {third_hears:?}");
         }
@@ -349,14 +369,14 @@ mod tests {
         for dies in [true, false] {
             let mut history = History::cluster(JoinSafety::default(), vec![]);
             history.begins(4, 1);
-            beats(&mut history, 2, &[1, 3, 4]);
-            beats(&mut history, 3, &[1, 2]);
-            beats(&mut history, 4, &[1, 2]);
+            sends_heartbeat(&mut history, 2, &[1, 3, 4]);
+            sends_heartbeat(&mut history, 3, &[1, 2]);
+            sends_heartbeat(&mut history, 4, &[1, 2]);
             if dies {
                 history.dies(&server(3, 1));
             }
             asks(&mut history, 3);
-            lists_the_fourth(&mut history);
+            admits_the_fourth(&mut history);
             assert_eq!(history.verdict().is_ok(), dies);
         }
     }

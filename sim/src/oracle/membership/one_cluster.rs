@@ -38,7 +38,11 @@ impl Oracle for OneCluster {
                 }
             }
             Observation::Views { views } => {
-                let known = facts.records.cluster.as_ref().map(|one| &one.value.id);
+                let known = facts
+                    .records
+                    .cluster
+                    .as_ref()
+                    .map(|cluster| &cluster.value.id);
                 for (_, view) in *views {
                     ensure!(
                         NAME,
@@ -151,10 +155,10 @@ mod tests {
 
     #[test]
     fn the_second_seed_waits_its_turn() {
-        for (millis, founds) in [(5_000, false), (25_000, true)] {
+        for (millis, bootstrap) in [(5_000, false), (25_000, true)] {
             let mut history = History::new(OneCluster, vec![]);
-            history.begins(2, 1).wait(millis).founds(&server(2, 1));
-            assert_eq!(history.verdict().is_ok(), founds, "{millis} ms");
+            history.begins(2, 1).wait(millis).bootstraps(&server(2, 1));
+            assert_eq!(history.verdict().is_ok(), bootstrap, "{millis} ms");
         }
     }
 }

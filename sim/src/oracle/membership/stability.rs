@@ -22,7 +22,7 @@ const NAME: &str = "stability";
 #[derive(Debug, Default)]
 pub(crate) struct Stability {
     /// When the cluster was bootstrapped. The others join after that.
-    founded: Option<Time>,
+    bootstrapped: Option<Time>,
 }
 
 impl Oracle for Stability {
@@ -42,7 +42,7 @@ impl Oracle for Stability {
                 output: Output::Event(event),
             } => {
                 ensure_unless!(
-                    facts.flooding.contains(node) || !self.is_calm(at, facts),
+                    facts.flooding.contains(node) || !self.is_quiet(at, facts),
                     NAME,
                     at,
                     !moves(event),
@@ -61,7 +61,7 @@ impl Oracle for Stability {
                     .filter(|process| process.role == Role::Server);
                 let goes = server.is_some() && *reason != StopReason::Left;
                 ensure_unless!(
-                    !self.is_calm(at, facts),
+                    !self.is_quiet(at, facts),
                     NAME,
                     at,
                     !goes,
@@ -73,25 +73,25 @@ impl Oracle for Stability {
             }
             Observation::Store(written) => {
                 // The bootstrap waits for its seed node's turn, however quiet it is.
-                let founds = facts
+                let bootstraps = facts
                     .changes
                     .iter()
                     .any(|change| matches!(change, Change::Cluster(step) if step.before.is_none()));
-                if founds {
-                    self.founded = Some(at);
+                if bootstraps {
+                    self.bootstrapped = Some(at);
                 }
                 let moves = facts.changes.iter().any(|change| match change {
                     Change::Cluster(step) => step.before.is_some(),
                     Change::Singleton(step) => step.before.is_some(),
                     _ => false,
                 });
-                let is_calm = self.is_calm(at, facts);
-                if is_calm {
+                let is_quiet = self.is_quiet(at, facts);
+                if is_quiet {
                     // A quiet cluster has neither events nor stops, so its commits stand in.
                     judged!(NAME, "event", "stop");
                 }
                 ensure_unless!(
-                    !is_calm,
+                    !is_quiet,
                     NAME,
                     at,
                     !moves,
@@ -133,10 +133,12 @@ const fn moves(event: &ClusterEvent) -> bool {
 }
 
 impl Stability {
-    fn is_calm(&self, at: Time, facts: &Facts) -> bool {
-        let bound = liveness::membership_bound(facts);
-        let settled = self.founded.is_some_and(|then| at.since(then) >= bound);
-        !facts.mixed && settled && facts.calm_for(bound)
+    fn is_quiet(&self, at: Time, facts: &Facts) -> bool {
+        let limit = liveness::membership_limit(facts);
+        let settled = self
+            .bootstrapped
+            .is_some_and(|then| at.since(then) >= limit);
+        !facts.mixed && settled && facts.calm_for(limit)
     }
 }
 
@@ -171,13 +173,17 @@ mod tests {
 
     #[test]
     fn joiners_get_their_time_after_a_late_bootstrap() {
-        let one = server(1, 1);
+        let first = server(1, 1);
         let two = server(2, 1);
         for (millis, good) in [(10_000, true), (100_000, false)] {
             let mut history = History::new(Stability::default(), vec![]);
-            history.begins(1, 1).begins(2, 1).wait(100_000).founds(&one);
+            history
+                .begins(1, 1)
+                .begins(2, 1)
+                .wait(100_000)
+                .bootstraps(&first);
             history.wait(millis);
-            history.rosters(&one, 2, vec![one.clone(), two.clone()]);
+            history.rosters(&first, 2, vec![first.clone(), two.clone()]);
             assert_eq!(history.verdict().is_ok(), good, "{millis} ms");
         }
     }

@@ -40,19 +40,19 @@ const ANSWERS_LATE: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct JustifiedExit {
     /// The first committed generation that included each server.
-    listed: BTreeMap<Incarnation, Generation>,
+    admitted_in: BTreeMap<Incarnation, Generation>,
     /// Servers that know that they are members.
     knows: BTreeSet<Incarnation>,
     /// Drivers whose final status is stored.
-    said: BTreeSet<Incarnation>,
+    ended_status: BTreeSet<Incarnation>,
     /// When each driver was last acknowledged by a server or the store, by its own clock.
     confirmed: BTreeMap<NodeId, Time>,
     /// Each driver's highest acknowledged heartbeat. Lower acknowledgements are old.
-    beats: BTreeMap<NodeId, u64>,
+    heartbeats: BTreeMap<NodeId, u64>,
     /// Drivers that saw one of their commits succeed. The first commit takes the context.
     committed: BTreeSet<NodeId>,
     /// Drivers' store heartbeats in flight. Other commits do not reach the holder.
-    stamps: BTreeSet<(NodeId, Ticket)>,
+    store_heartbeats: BTreeSet<(NodeId, Ticket)>,
     /// For drivers that are stopping their engine, the longest isolation then or since. A late
     /// acknowledgement does not undo the decision to stop.
     ending: BTreeMap<Incarnation, Duration>,
@@ -77,7 +77,7 @@ impl Oracle for JustifiedExit {
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
         match observation {
-            Observation::Input { node, clock, input } => self.told(*node, *clock, input, facts),
+            Observation::Input { node, clock, input } => self.on_input(*node, *clock, input, facts),
             Observation::Store(_) => self.store(facts),
             Observation::Output {
                 node,
@@ -110,7 +110,7 @@ impl Oracle for JustifiedExit {
                         transaction,
                     },
             } if Shape::new(transaction, facts).puts(Kind::Life) => {
-                self.stamps.insert((*node, *ticket));
+                self.store_heartbeats.insert((*node, *ticket));
             }
             Observation::Output {
                 node,
@@ -127,24 +127,24 @@ impl Oracle for JustifiedExit {
 }
 
 impl JustifiedExit {
-    fn told(&mut self, node: NodeId, clock: Time, input: &Input, facts: &Facts) {
+    fn on_input(&mut self, node: NodeId, clock: Time, input: &Input, facts: &Facts) {
         let confirms = match input {
             Input::Message {
                 message: Message::DriverHeard { sequence, .. },
                 ..
             } => {
-                let last = self.beats.entry(node).or_default();
+                let last = self.heartbeats.entry(node).or_default();
                 let is_news = sequence > last;
                 *last = (*last).max(*sequence);
                 is_news
             }
             Input::Committed { ticket, outcome } => {
-                let stamps = self.stamps.remove(&(node, *ticket));
+                let is_heartbeat = self.store_heartbeats.remove(&(node, *ticket));
                 let is_done = matches!(outcome, CommitOutcome::Committed { .. });
                 if is_done {
                     self.committed.insert(node);
                 }
-                is_done && stamps
+                is_done && is_heartbeat
             }
             _ => false,
         };
@@ -170,16 +170,21 @@ impl JustifiedExit {
         for change in &facts.changes {
             match change {
                 Change::Cluster(step) => {
-                    for one in step.now().iter().flat_map(|one| &one.roster.listed) {
-                        let generation = facts.roster().map_or(Generation(0), |one| one.generation);
-                        self.listed.entry(one.incarnation).or_insert(generation);
+                    for member in step.now().iter().flat_map(|cluster| &cluster.roster.listed) {
+                        let generation = facts
+                            .roster()
+                            .map_or(Generation(0), |roster| roster.generation);
+                        self.admitted_in
+                            .entry(member.incarnation)
+                            .or_insert(generation);
                     }
                 }
                 Change::Life(_, step) => {
                     let ended = step
                         .now()
-                        .filter(|process| matches!(process.phase, DriverPhase::Ended { .. }));
-                    self.said.extend(ended.and_then(|process| process.driver));
+                        .filter(|status| matches!(status.phase, DriverPhase::Ended { .. }));
+                    self.ended_status
+                        .extend(ended.and_then(|status| status.driver));
                 }
                 _ => {}
             }
@@ -197,7 +202,7 @@ impl JustifiedExit {
         let name = &process.name;
         match reason {
             StopReason::LeftOut { generation } => {
-                let listed = self.listed.get(&me);
+                let admitted_in = self.admitted_in.get(&me);
                 let roster = facts.roster();
                 let out = roster.is_some_and(|roster| {
                     roster.generation >= *generation && !roster.lists(&process.identity)
@@ -205,11 +210,11 @@ impl JustifiedExit {
                 ensure!(
                     NAME,
                     at,
-                    out && listed.is_some_and(|first| first < generation),
+                    out && admitted_in.is_some_and(|first| first < generation),
                     "left out",
                     "{name} stopped as downed by generation {generation}, which did not down it \
                      (admitted in generation: {}; members now: {})",
-                    or_none(listed),
+                    or_none(admitted_in),
                     list(roster.iter().flat_map(|roster| &roster.listed))
                 );
             }
@@ -239,8 +244,9 @@ impl JustifiedExit {
             StopReason::DriverDone => {
                 let over = facts.launched.get(&me).is_none_or(|launched| {
                     let owner = facts.records.owners.get(&launched.context);
-                    owner.is_none_or(|one| {
-                        one.value
+                    owner.is_none_or(|record| {
+                        record
+                            .value
                             .owner
                             .as_ref()
                             .is_none_or(|owner| owner.driver != me)
@@ -249,7 +255,7 @@ impl JustifiedExit {
                 ensure!(
                     NAME,
                     at,
-                    over || self.said.contains(&me),
+                    over || self.ended_status.contains(&me),
                     "done",
                     "{name} stopped as finished before its final status was stored"
                 );
@@ -265,10 +271,15 @@ impl JustifiedExit {
             return Ok(());
         };
         let owner = facts.records.owners.get(&launched.context);
-        let owner = owner.map(|one| &one.value);
-        let mine =
-            owner.is_some_and(|one| one.owner.as_ref().is_some_and(|owner| owner.driver == me));
-        let free = owner.is_some_and(|one| one.owner.is_none() && one.intent == launched.intent);
+        let owner = owner.map(|stored| &stored.value);
+        let mine = owner.is_some_and(|record| {
+            record
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.driver == me)
+        });
+        let free =
+            owner.is_some_and(|record| record.owner.is_none() && record.intent == launched.intent);
         if !mine && !free {
             return Ok(());
         }
@@ -285,11 +296,11 @@ impl JustifiedExit {
         if free || facts.leaves(me) {
             // A pause before its first input hides its age.
             let span = facts.times.driver_take;
-            let slept = !facts
+            let was_paused = !facts
                 .envelope
                 .spared(at, span, envelope::STOPPED, process.node);
             ensure_unless!(
-                slept || facts.mixed,
+                was_paused || facts.mixed,
                 NAME,
                 at,
                 late || facts.leaves(me),
@@ -307,20 +318,20 @@ impl JustifiedExit {
         let alone = alone.max(self.ending.get(&me).copied().unwrap_or_default());
         // The driver counts from when it sent the heartbeat: just before the acknowledgement, or
         // long before if the network delayed either.
-        let bound = percent(facts.times.driver_lost_after, 72);
-        let span = bound.saturating_add(ANSWERS_LATE);
+        let limit = percent(facts.times.driver_lost_after, 72);
+        let span = limit.saturating_add(ANSWERS_LATE);
         let soon = facts.envelope.links_spared(at, span, process.node);
         let alone = alone.saturating_add(if soon { Duration::ZERO } else { ANSWERS_LATE });
         // After a host suspend the last acknowledgement is long past.
         let classes = envelope::CLOCK | envelope::STOPPED;
-        let true_clock = facts.envelope.spared(at, bound, classes, process.node);
+        let true_clock = facts.envelope.spared(at, limit, classes, process.node);
         // A paused server also delays its acknowledgement.
-        let answered = facts.envelope.free_of(at, bound, envelope::STOPPED);
+        let answered = facts.envelope.free_of(at, limit, envelope::STOPPED);
         ensure_unless!(
             facts.mixed || !true_clock || !answered,
             NAME,
             at,
-            alone >= bound,
+            alone >= limit,
             "fenced",
             "{} fenced itself, though it owns context {} and was acknowledged {alone:.3?} ago: \
              {what}",
@@ -349,7 +360,7 @@ mod tests {
     }
 
     /// A server acknowledges a heartbeat.
-    fn heard(sequence: u64) -> Input {
+    fn acknowledgement(sequence: u64) -> Input {
         let message = Message::DriverHeard {
             sequence,
             servers: vec![],
@@ -430,11 +441,11 @@ mod tests {
     /// The driver's host was suspended right after the launch.
     #[test]
     fn a_driver_abandons_a_free_context_only_after_the_timeout_or_a_pause() {
-        for slept in [false, true] {
+        for was_paused in [false, true] {
             let mut history = cluster();
             history.creates_context(&server(1, 1), "a");
             history.launches(1, "a", 1, 1);
-            if slept {
+            if was_paused {
                 history.pauses(101, true).wait(6_000).pauses(101, false);
             }
             history.input(101, &Input::Timeout);
@@ -444,8 +455,8 @@ mod tests {
                 StopReason::DriverFenced { what: "x".into() },
             );
             let found = history.verdict().err().map(|found| found.fingerprint);
-            let rule = (!slept).then(|| "justified_exit/gave up".to_owned());
-            assert_eq!(found, rule, "paused: {slept}");
+            let rule = (!was_paused).then(|| "justified_exit/gave up".to_owned());
+            assert_eq!(found, rule, "paused: {was_paused}");
         }
     }
 
@@ -470,7 +481,7 @@ mod tests {
             let mut history = owned();
             history.wait(alone).input(101, &Input::Timeout);
             history.output(101, &Output::Effect(Effect::StopEngine));
-            history.wait(50).input(101, &heard(1));
+            history.wait(50).input(101, &acknowledgement(1));
             history.wait(50).input(101, &Input::Timeout);
             stops(&mut history, 101, fenced());
             assert_eq!(history.verdict().is_ok(), good, "alone for {alone} ms");
@@ -478,26 +489,26 @@ mod tests {
         // It was stopped gracefully and then also fenced itself.
         for (alone, good) in [(240_000, true), (20_000, false)] {
             let mut history = owned();
-            history.input(101, &heard(1));
+            history.input(101, &acknowledgement(1));
             history.output(101, &Output::Effect(Effect::StopEngine));
-            history.wait(alone).input(101, &heard(2));
+            history.wait(alone).input(101, &acknowledgement(2));
             history.wait(50).input(101, &Input::Timeout);
             stops(&mut history, 101, fenced());
             assert_eq!(history.verdict().is_ok(), good, "alone for {alone} ms");
         }
         // It took its context, but the response came too late.
-        for (told, good) in [(false, true), (true, false)] {
-            let mut history = if told { owned() } else { taken() };
-            history.input(101, &heard(1));
+        for (is_answered, good) in [(false, true), (true, false)] {
+            let mut history = if is_answered { owned() } else { taken() };
+            history.input(101, &acknowledgement(1));
             history.wait(30_000).input(101, &Input::Timeout);
             stops(&mut history, 101, fenced());
-            assert_eq!(history.verdict().is_ok(), good, "answered: {told}");
+            assert_eq!(history.verdict().is_ok(), good, "answered: {is_answered}");
         }
         // A duplicate acknowledgement is no news.
         for (sequence, good) in [(2, true), (3, false)] {
             let mut history = owned();
-            history.input(101, &heard(2));
-            history.wait(240_000).input(101, &heard(sequence));
+            history.input(101, &acknowledgement(2));
+            history.wait(240_000).input(101, &acknowledgement(sequence));
             stops(&mut history, 101, fenced());
             assert_eq!(history.verdict().is_ok(), good, "heartbeat {sequence}");
         }

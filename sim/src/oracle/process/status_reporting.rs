@@ -70,7 +70,7 @@ impl Oracle for StatusReporting {
                 if let Output::Send { message, .. } = output
                     && matches!(message, Message::ContactAck { .. })
                 {
-                    lists(at, *node, facts)?;
+                    check_invitation(at, *node, facts)?;
                 }
             }
             Observation::Views { views } if !facts.mixed => {
@@ -78,7 +78,7 @@ impl Oracle for StatusReporting {
                     .retain(|node, _| facts.at_node(*node).is_some());
                 self.silent = None;
                 for (node, (engine, since)) in &self.engines {
-                    if !has_said(*node, *engine, facts) {
+                    if !has_stored(*node, *engine, facts) {
                         self.silent = Some(*node);
                         in_time(at, *node, *engine, *since, facts)?;
                     }
@@ -99,21 +99,21 @@ impl Oracle for StatusReporting {
 
 /// Whether a driver has stored its engine's state in its status, or need not because the context is
 /// stopping or has another owner.
-fn has_said(node: NodeId, engine: Engine, facts: &Facts) -> bool {
+fn has_stored(node: NodeId, engine: Engine, facts: &Facts) -> bool {
     let records = &facts.records;
     let me = facts
         .at_node(node)
         .map(|process| process.identity.incarnation);
     let context = me.and_then(|me| facts.launched.get(&me));
-    let Some(context) = context.map(|one| &one.context) else {
+    let Some(context) = context.map(|launch| &launch.context) else {
         return true;
     };
     let runs = records.contexts.get(context);
-    let runs = runs.is_some_and(|one| one.value.state != ContextState::Stopping);
-    let said = records
+    let runs = runs.is_some_and(|context| context.value.state != ContextState::Stopping);
+    let status = records
         .driver_status(context)
-        .filter(|said| said.value.driver == me);
-    said.is_none_or(|said| match &said.value.phase {
+        .filter(|status| status.value.driver == me);
+    status.is_none_or(|status| match &status.value.phase {
         DriverPhase::Ended { .. } => true,
         DriverPhase::Ready { .. } => engine == Engine::Ready,
         DriverPhase::Silent | DriverPhase::Starting => false,
@@ -145,20 +145,20 @@ fn ready(
     views: &[(NodeId, ClusterView)],
     facts: &Facts,
 ) -> CheckResult {
-    let bound = facts.times.store_unreachable_after().saturating_mul(3) + SLACK;
+    let limit = facts.times.store_unreachable_after().saturating_mul(3) + SLACK;
     let age = view.store_age_ms.map(Duration::from_millis);
-    let (Some(cluster), Some(age)) = (&facts.records.cluster, age.filter(|age| *age > bound))
+    let (Some(cluster), Some(age)) = (&facts.records.cluster, age.filter(|age| *age > limit))
     else {
         return Ok(());
     };
     // It does not know the members of a later roster.
     let roster = &cluster.value.roster;
     let is_known = view.generation == roster.generation;
-    let still = envelope::NET | envelope::STOPPED | envelope::CLOCK;
-    let all_beat = roster.listed.len() <= facts.limits.monitored_by.saturating_add(1);
-    let is_listed = roster.lists(&view.identity);
-    let runs = facts.envelope.spared(at, bound, still, node);
-    if !(view.ready && is_listed && is_known && all_beat && runs) {
+    let classes = envelope::NET | envelope::STOPPED | envelope::CLOCK;
+    let all_pairs_monitor = roster.listed.len() <= facts.limits.monitored_by.saturating_add(1);
+    let is_member = roster.lists(&view.identity);
+    let runs = facts.envelope.spared(at, limit, classes, node);
+    if !(view.ready && is_member && is_known && all_pairs_monitor && runs) {
         return Ok(());
     }
     // After an outage, a store of limited capacity first works off the requests that have queued.
@@ -168,15 +168,15 @@ fn ready(
     let still_waits = |process: &Process| {
         let theirs = views.iter().find(|(node, _)| *node == process.node);
         let theirs = theirs.and_then(|(_, view)| view.store_age_ms.map(Duration::from_millis));
-        theirs.is_some_and(|theirs| theirs > bound && may_have_backlog(theirs.max(age)))
+        theirs.is_some_and(|theirs| theirs > limit && may_have_backlog(theirs.max(age)))
     };
     let has_store = |process: &&Process| {
-        let hits = still | envelope::STORE | envelope::DEATH;
+        let hits = classes | envelope::STORE | envelope::DEATH;
         process.node != node
             && !still_waits(process)
             && roster.lists(&process.identity)
-            && at.since(process.began) > bound
-            && facts.envelope.spared(at, bound, hits, process.node)
+            && at.since(process.began) > limit
+            && facts.envelope.spared(at, limit, hits, process.node)
     };
     let other = facts.servers().find(has_store);
     ensure!(
@@ -192,28 +192,30 @@ fn ready(
 }
 
 /// A server without the store cannot admit a joiner, so it must not invite one.
-fn lists(at: Time, node: NodeId, facts: &Facts) -> CheckResult {
-    let is_away = |one: &&Disruption| {
-        let kind = one.index.and_then(|index| facts.faults.get(index));
+fn check_invitation(at: Time, node: NodeId, facts: &Facts) -> CheckResult {
+    let is_outage = |disruption: &&Disruption| {
+        let kind = disruption.index.and_then(|index| facts.faults.get(index));
         // A fault aimed at a role that no server had hits none.
-        let hits = |targets: &[Target]| targets.is_empty() || one.hits.contains(&node);
+        let hits = |targets: &[Target]| targets.is_empty() || disruption.hits.contains(&node);
         matches!(kind, Some(FaultKind::StoreAway { targets, .. }) if hits(targets))
-            && one.until.is_none()
+            && disruption.until.is_none()
     };
-    let away = facts.envelope.troubles().iter().filter(is_away);
-    let away = away.map(|one| at.since(one.from)).max();
-    let bound = facts.times.unreachable_after().saturating_add(SLACK);
-    let still = envelope::STOPPED | envelope::CLOCK;
+    let unavailable_for = facts.envelope.disruptions().iter().filter(is_outage);
+    let unavailable_for = unavailable_for
+        .map(|disruption| at.since(disruption.from))
+        .max();
+    let limit = facts.times.unreachable_after().saturating_add(SLACK);
+    let classes = envelope::STOPPED | envelope::CLOCK;
     ensure!(
         NAME,
         at,
-        away.is_none_or(|away| away <= bound)
+        unavailable_for.is_none_or(|unavailable_for| unavailable_for <= limit)
             || facts.mixed
-            || !facts.envelope.spared(at, bound, still, node),
+            || !facts.envelope.spared(at, limit, classes, node),
         "joinable",
         "{} invites joiners after {:.3?} without the store",
         facts.name_at(node),
-        away.unwrap_or_default()
+        unavailable_for.unwrap_or_default()
     );
     Ok(())
 }
@@ -227,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_driver_stores_in_time_that_its_engine_is_ready() {
-        for (waits, says, good) in [
+        for (waits, stores, good) in [
             (9_000, false, true),
             (12_000, false, false),
             (12_000, true, true),
@@ -241,7 +243,7 @@ mod tests {
                 url: None,
             };
             history.input(109, &Input::EffectReport(report));
-            if says {
+            if stores {
                 let ready = DriverPhase::Ready {
                     application_id: None,
                     url: None,
@@ -253,7 +255,7 @@ mod tests {
                 history.commits(&driver(9), &put);
             }
             history.wait(waits).looks();
-            assert_eq!(history.verdict().is_ok(), good, "{waits} {says}");
+            assert_eq!(history.verdict().is_ok(), good, "{waits} {stores}");
         }
     }
 
@@ -264,11 +266,11 @@ mod tests {
             (&[2], false, true),
             (&[1, 2, 3], true, true),
         ] {
-            let away = FaultKind::StoreAway {
+            let unavailable_for = FaultKind::StoreAway {
                 targets: Vec::new(),
                 refuses: false,
             };
-            let mut history = History::cluster(StatusReporting::default(), vec![away]);
+            let mut history = History::cluster(StatusReporting::default(), vec![unavailable_for]);
             history.wait(30_000).fault(0, true, without).wait(30_000);
             let mut shown = view(2, 3, vec![]);
             (shown.ready, shown.store_age_ms) = (ready, Some(30_000));
@@ -281,11 +283,11 @@ mod tests {
     #[test]
     fn nobody_joins_through_a_server_without_the_store() {
         for (waits, good) in [(5_000, true), (12_000, false)] {
-            let away = FaultKind::StoreAway {
+            let unavailable_for = FaultKind::StoreAway {
                 targets: Vec::new(),
                 refuses: false,
             };
-            let mut history = History::cluster(StatusReporting::default(), vec![away]);
+            let mut history = History::cluster(StatusReporting::default(), vec![unavailable_for]);
             history.wait(30_000).fault(0, true, &[2]).wait(waits);
             let message = Message::ContactAck {
                 seeds: "seeds".into(),

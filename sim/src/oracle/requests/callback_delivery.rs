@@ -137,9 +137,8 @@ impl CallbackDelivery {
     ) -> CheckResult {
         let done = facts.records.done.get(job);
         let is_true = match subject {
-            Subject::Job(told) => {
-                done.is_none_or(|done| without_amendments(&done.value) == without_amendments(told))
-            }
+            Subject::Job(reported) => done
+                .is_none_or(|done| without_amendments(&done.value) == without_amendments(reported)),
             _ => done.is_none(),
         };
         let is_live = facts.records.jobs.get(job);
@@ -154,7 +153,7 @@ impl CallbackDelivery {
         ensure!(
             NAME,
             at,
-            !received.is_accepted || !is_calm_since_its_end(job, facts),
+            !received.is_accepted || !is_quiet_since_its_end(job, facts),
             "repeated",
             "the callback of job {job} was accepted and sent again, without any fault"
         );
@@ -205,7 +204,7 @@ impl CallbackDelivery {
                 CallbackStatus::Delivered => received.is_accepted,
                 CallbackStatus::Failed => {
                     let was_tried = received.requests > 0 && report.attempts >= CALLBACK_ATTEMPTS;
-                    was_tried && !(received.is_accepted && is_calm_since_its_end(id, facts))
+                    was_tried && !(received.is_accepted && is_quiet_since_its_end(id, facts))
                 }
                 _ => false,
             };
@@ -249,13 +248,13 @@ pub(super) fn without_amendments(job: &JobRecord) -> JobRecord {
     job
 }
 
-fn is_calm_since_its_end(job: &JobId, facts: &Facts) -> bool {
+fn is_quiet_since_its_end(job: &JobId, facts: &Facts) -> bool {
     let calm_since = facts.envelope.calm_since();
     let done = facts.records.done.get(job);
-    let is_calm = calm_since
+    let is_quiet = calm_since
         .zip(done)
-        .is_some_and(|(calm, done)| calm < done.since);
-    is_calm && !store_clock_jumps(facts)
+        .is_some_and(|(quiet, done)| quiet < done.since);
+    is_quiet && !store_clock_jumps(facts)
 }
 
 /// Claims and retries are timed by the store's clock.

@@ -98,8 +98,10 @@ impl CleanRefusals {
     fn ended(&mut self, at: Time, job: &JobId, answer: &Answer, facts: &Facts) -> CheckResult {
         let is_invalid = match answer {
             Answer::Unknown => return Ok(()),
-            Answer::JobAccepted(told) | Answer::JobDone(told) if told.id == *job => return Ok(()),
-            Answer::JobWaiting { job: told } if told == job => return Ok(()),
+            Answer::JobAccepted(reported) | Answer::JobDone(reported) if reported.id == *job => {
+                return Ok(());
+            }
+            Answer::JobWaiting { job: reported } if reported == job => return Ok(()),
             Answer::JobRefused(JobRefusal::ValidationFailed { .. }) => true,
             _ => false,
         };

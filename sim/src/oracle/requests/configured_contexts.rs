@@ -74,7 +74,7 @@ impl Oracle for ConfiguredContexts {
     ) -> CheckResult {
         match *observation {
             TaskObservation::ContextsConfigured { node, names }
-                if !liveness::is_never_founded(facts) =>
+                if !liveness::cannot_bootstrap(facts) =>
             {
                 self.configured.insert(node, names.to_vec());
                 self.expect_starts(node, facts);

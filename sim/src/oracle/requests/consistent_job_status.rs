@@ -73,7 +73,7 @@ impl Oracle for ConsistentJobStatus {
                 request, answer, ..
             } => match answer {
                 Some(Answer::JobAccepted(job) | Answer::JobDone(job)) => {
-                    return self.told(at, request, job);
+                    return self.check_answer(at, request, job);
                 }
                 Some(Answer::JobNotFound) => return self.not_found(at, request, facts),
                 _ => _ = self.requests.remove(&request),
@@ -86,7 +86,7 @@ impl Oracle for ConsistentJobStatus {
             } if matches!(kind(key), Kind::Job | Kind::Done) => {
                 let job = found.and_then(|stored| stored.value.read::<JobRecord>().ok());
                 return match job.filter(JobRecord::is_listed) {
-                    Some(job) => self.told(at, request, &job),
+                    Some(job) => self.check_answer(at, request, &job),
                     None => self.not_found(at, request, facts),
                 };
             }
@@ -119,7 +119,7 @@ impl Oracle for ConsistentJobStatus {
 }
 
 impl ConsistentJobStatus {
-    fn told(&mut self, at: Time, request: RequestId, job: &JobRecord) -> CheckResult {
+    fn check_answer(&mut self, at: Time, request: RequestId, job: &JobRecord) -> CheckResult {
         let (sent, read) = self.requests.remove(&request).unwrap_or((Time::ZERO, None));
         let id = &job.id;
         let state = &job.state;

@@ -118,7 +118,7 @@ impl ExactQuotas {
             .changed
             .iter()
             .filter_map(object)
-            .any(|one| one.released.is_some())
+            .any(|object| object.released.is_some())
         {
             let jobs = facts.changes.iter().filter_map(|change| match change {
                 Change::Job(id, _) => Some(id.clone()),
@@ -134,8 +134,9 @@ impl ExactQuotas {
             self.files.remove(key);
             let object = read(written, key, "/livy-");
             let file = read(written, key, "/data/");
-            self.objects.extend(object.map(|one| (key.clone(), one)));
-            self.files.extend(file.map(|one| (key.clone(), one)));
+            self.objects
+                .extend(object.map(|object| (key.clone(), object)));
+            self.files.extend(file.map(|file| (key.clone(), file)));
         }
         for quota in &facts.quotas {
             for resource in Resource::ALL {
@@ -166,20 +167,25 @@ impl ExactQuotas {
         let objects = self
             .objects
             .values()
-            .filter(|one| one.end.is_none() && is_own(&one.owner));
+            .filter(|object| object.end.is_none() && is_own(&object.owner));
         let (used, claimed) = match resource {
             Resource::Contexts => {
-                let live = records.contexts.values().map(|one| &one.value);
-                let live = live.filter(|one| is_own(&one.user)).count();
-                let calls = records.calls.values().map(|one| &one.value).filter(|call| {
-                    let creates = matches!(call.operation, CallOperation::CreateContext { .. });
-                    creates && call.progress == CallState::Open && is_own(&call.user)
-                });
-                let starting = objects.filter(|one| one.owns_context && one.driver.is_none());
+                let live = records.contexts.values().map(|stored| &stored.value);
+                let live = live.filter(|context| is_own(&context.user)).count();
+                let calls = records
+                    .calls
+                    .values()
+                    .map(|stored| &stored.value)
+                    .filter(|call| {
+                        let creates = matches!(call.operation, CallOperation::CreateContext { .. });
+                        creates && call.progress == CallState::Open && is_own(&call.user)
+                    });
+                let starting =
+                    objects.filter(|object| object.owns_context && object.driver.is_none());
                 (live, live + calls.count() + starting.count())
             }
             Resource::Jobs => {
-                let live = records.jobs.values().map(|one| &one.value);
+                let live = records.jobs.values().map(|stored| &stored.value);
                 let live = live.filter(|job| !job.state.is_final() && is_own(&job.user));
                 let closing = live
                     .clone()
@@ -228,7 +234,10 @@ fn check_refusal(
     let used = exceeded.used;
     let peak = request.peak.get(&(subject.clone(), resource));
     let peak = peak.copied().unwrap_or_default();
-    let quota = facts.quotas.iter().find(|one| one.subject() == *subject);
+    let quota = facts
+        .quotas
+        .iter()
+        .find(|quota| quota.subject() == *subject);
     let limit = quota.and_then(|quota| quota.limit(resource));
     ensure!(
         NAME,

@@ -281,7 +281,10 @@ mod tests {
             let mut history = History::cluster(Idempotency::default(), vec![]);
             asks(&mut history, 1, "a", "1");
             asks(&mut history, 2, name, context);
-            let found = history.verdict().err().map(|one| one.fingerprint);
+            let found = history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint);
             assert_eq!(found.as_deref(), rule);
         }
     }

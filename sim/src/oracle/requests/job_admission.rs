@@ -129,8 +129,8 @@ impl Oracle for JobAdmission {
 
 impl JobAdmission {
     fn sends(&mut self, node: NodeId, ticket: Ticket, transaction: &Transaction) {
-        let ends = |one: &&Operation| {
-            matches!(one, Operation::Create { .. }) && kind(one.key()) == Kind::Done
+        let ends = |operation: &&Operation| {
+            matches!(operation, Operation::Create { .. }) && kind(operation.key()) == Kind::Done
         };
         for operation in &transaction.operations {
             if let Operation::Put { key, value, .. } = operation
@@ -180,8 +180,9 @@ impl JobAdmission {
             "job {} was started, though its driver had read the request to kill it",
             job.id
         );
-        let blocks =
-            |(at, one): &&(NodeId, JobId)| *at == node && facts.records.jobs.contains_key(one);
+        let blocks = |(at, blocked): &&(NodeId, JobId)| {
+            *at == node && facts.records.jobs.contains_key(blocked)
+        };
         let blocks = self.unstored.iter().find(blocks);
         ensure!(
             NAME,
@@ -266,13 +267,13 @@ impl JobAdmission {
         };
         let slots = usize::try_from(facts.limits.jobs_per_context).unwrap_or(usize::MAX);
         let free_slots = slots.saturating_sub(jobs.filter(has_slot).count());
-        let most = usize::try_from(facts.limits.queued_per_context).unwrap_or(usize::MAX);
+        let max = usize::try_from(facts.limits.queued_per_context).unwrap_or(usize::MAX);
         ensure!(
             NAME,
             at,
-            count.saturating_sub(overtaken.min(free_slots)) <= most || facts.mixed,
+            count.saturating_sub(overtaken.min(free_slots)) <= max || facts.mixed,
             "queue",
-            "context {} has {count} queued jobs; the limit is {most}",
+            "context {} has {count} queued jobs; the limit is {max}",
             written.context
         );
         Ok(())

@@ -115,7 +115,7 @@ impl Oracle for NoLostJob {
                             self.check_unfinished(at, id, step, written.by, facts)?;
                         }
                         Change::Life(id, step) => {
-                            self.concludes(at, id, step, written.by, facts)?;
+                            self.check_driver_end(at, id, step, written.by, facts)?;
                         }
                         Change::Done(id, step) => {
                             if let Some(record) = step.now() {
@@ -211,7 +211,7 @@ impl NoLostJob {
         by: &Identity,
         facts: &Facts,
     ) -> CheckResult {
-        let there = facts.records.done.contains_key(id);
+        let is_done = facts.records.done.contains_key(id);
         if let Some(record) = step.now() {
             let place = (record.context.clone(), id.clone());
             ensure!(
@@ -223,14 +223,14 @@ impl NoLostJob {
             );
             return Ok(());
         }
-        if let Some(record) = step.was().filter(|_| !there) {
+        if let Some(record) = step.was().filter(|_| !is_done) {
             let place = (record.context.clone(), id.clone());
             self.withdrawn.insert(place);
         }
         ensure!(
             NAME,
             at,
-            !self.open.contains(id) || there,
+            !self.open.contains(id) || is_done,
             "vanished",
             "{by} removed job {id} after it was acknowledged"
         );
@@ -239,7 +239,7 @@ impl NoLostJob {
 
     /// Checks a driver's store heartbeat. After the last one the holder fails the open jobs, and
     /// any result not yet stored is lost.
-    fn concludes(
+    fn check_driver_end(
         &self,
         at: Time,
         context: &ContextId,
@@ -319,7 +319,7 @@ impl NoLostJob {
     ) -> CheckResult {
         let report = driver.and_then(|node| self.reports.remove(&(id.clone(), node)));
         self.reports.retain(|(job, _), _| job != id);
-        let result = report.as_ref().and_then(|one| one.result.as_ref());
+        let result = report.as_ref().and_then(|report| report.result.as_ref());
         match record.state {
             JobState::Finished => ensure!(
                 NAME,
@@ -339,7 +339,8 @@ impl NoLostJob {
             | JobState::Refused { .. }
             | JobState::Submitted
             | JobState::Running => {
-                let finished = result.is_some() && report.as_ref().is_some_and(|one| one.running);
+                let finished =
+                    result.is_some() && report.as_ref().is_some_and(|report| report.running);
                 let large = record
                     .error
                     .as_ref()
@@ -370,7 +371,7 @@ impl NoLostJob {
         if !self.acknowledged.contains(id) || facts.expired.contains(id) {
             return Ok(());
         }
-        if found.is_none() && !facts.calm_for(liveness::membership_bound(facts)) {
+        if found.is_none() && !facts.calm_for(liveness::membership_limit(facts)) {
             self.unsure = Some(id.clone());
             return Ok(());
         }
@@ -395,8 +396,10 @@ impl NoLostJob {
         if self.reports.is_empty() || !facts.calm_for(STORED) {
             return Ok(());
         }
-        let has_server = facts.servers().any(|one| at.since(one.began) >= STORED);
-        for ((id, _), report) in self.reports.iter().filter(|(_, one)| !one.may_resume) {
+        let has_server = facts
+            .servers()
+            .any(|server| at.since(server.began) >= STORED);
+        for ((id, _), report) in self.reports.iter().filter(|(_, report)| !report.may_resume) {
             let can_store = facts.at_node(report.node).is_some()
                 && (has_server || !facts.relayed.contains(&report.node));
             let record = facts.records.jobs.get(id);
@@ -496,11 +499,11 @@ mod tests {
 
     #[test]
     fn at_the_end_it_can_be_read_at_every_server_that_had_time_to_learn_of_it() {
-        for (calm, settled, good) in [(1_000, false, true), (200_000, true, false)] {
+        for (quiet, settled, good) in [(1_000, false, true), (200_000, true, false)] {
             let mut history = cluster();
             answers(&mut history, &accepted(JobState::Running));
             history.moves_job(1, "a", "j", JobState::Error);
-            history.begins(3, 2).phase(Phase::Final).wait(calm);
+            history.begins(3, 2).phase(Phase::Final).wait(quiet);
             let key = layout().done(&JobId::new("j"));
             let read = |found| Observation::Read {
                 node: NodeId(3),

@@ -42,23 +42,23 @@ impl Oracle for TimelyWork {
         let Observation::Views { views } = observation else {
             return Ok(());
         };
-        let Some(calm) = facts.envelope.calm_since().filter(|_| !facts.mixed) else {
+        let Some(quiet) = facts.envelope.calm_since().filter(|_| !facts.mixed) else {
             return Ok(());
         };
-        let settled = calm.after(liveness::membership_bound(facts));
+        let settled = quiet.after(liveness::membership_limit(facts));
         if at < settled || facts.records.cluster.is_none() {
             return Ok(());
         }
         // Older work counts from when membership had converged.
         let age = |since: Time| at.since(since.max(settled));
-        let serves = facts.records.singleton.as_ref().is_some_and(|office| {
-            let process = facts.process(office.value.holder.incarnation);
-            process.is_some_and(|process| process.is_alive() && age(office.at) >= SOON)
+        let serves = facts.records.singleton.as_ref().is_some_and(|tenure| {
+            let process = facts.process(tenure.value.holder.incarnation);
+            process.is_some_and(|process| process.is_alive() && age(tenure.at) >= SOON)
         });
         // `timely_failover` checks how soon a dead holder is replaced.
         if serves {
-            office(at, facts, age)?;
-            work(at, facts, age)?;
+            check_holder(at, facts, age)?;
+            check_work(at, facts, age)?;
         }
         for (_, view) in *views {
             let live = facts
@@ -79,11 +79,11 @@ impl Oracle for TimelyWork {
     }
 }
 
-fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult {
+fn check_holder(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult {
     let records = &facts.records;
-    let holder = records.singleton.as_ref().and_then(|one| {
-        let process = facts.process(one.value.holder.incarnation)?;
-        (process.is_alive() && age(one.at) >= SOON).then_some(process)
+    let holder = records.singleton.as_ref().and_then(|tenure| {
+        let process = facts.process(tenure.value.holder.incarnation)?;
+        (process.is_alive() && age(tenure.at) >= SOON).then_some(process)
     });
     let Some(holder) = holder else {
         return Ok(());
@@ -93,25 +93,25 @@ fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResul
         .store_heartbeat_interval()
         .saturating_mul(2)
         .saturating_add(SOON);
-    let pulse = records.pulse.as_ref().map(|one| one.at);
+    let last = records.pulse.as_ref().map(|stored| stored.at);
     ensure!(
         NAME,
         at,
-        pulse.is_none_or(|pulse| age(pulse) <= slow),
+        last.is_none_or(|last| age(last) <= slow),
         "pulse",
         "the singleton holder {} last wrote its store heartbeat {}",
         holder.name,
-        ago(pulse.map(|pulse| at.since(pulse)))
+        ago(last.map(|last| at.since(last)))
     );
-    let challenge = records.challenge.as_ref().filter(|one| {
-        let epoch = records.singleton.as_ref().map(|one| one.value.epoch);
-        one.value.challenger.is_some() && Some(one.value.epoch) == epoch
+    let challenge = records.challenge.as_ref().filter(|challenge| {
+        let epoch = records.singleton.as_ref().map(|tenure| tenure.value.epoch);
+        challenge.value.challenger.is_some() && Some(challenge.value.epoch) == epoch
     });
-    let answered = |one: Time| pulse.is_some_and(|pulse| pulse >= one);
+    let answered = |sent: Time| last.is_some_and(|last| last >= sent);
     ensure!(
         NAME,
         at,
-        challenge.is_none_or(|one| answered(one.at) || age(one.at) <= SOON),
+        challenge.is_none_or(|challenge| answered(challenge.at) || age(challenge.at) <= SOON),
         "challenge",
         "the singleton holder {} has not answered a challenge",
         holder.name
@@ -119,7 +119,7 @@ fn office(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResul
     Ok(())
 }
 
-fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult {
+fn check_work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult {
     let records = &facts.records;
     let open = records
         .calls
@@ -154,7 +154,7 @@ fn work(at: Time, facts: &Facts, age: impl Fn(Time) -> Duration) -> CheckResult 
                 .value
                 .owner
                 .as_ref()
-                .and_then(|one| facts.process(one.driver));
+                .and_then(|owner| facts.process(owner.driver));
             driver.is_some_and(|process| process.is_alive() && age(process.began) > KILL_SOON)
         });
         let waits = job.value.kill && !job.value.state.is_final() && age(job.at) > KILL_SOON;
@@ -194,12 +194,13 @@ fn could_run(job: &JobRecord, facts: &Facts, age: &impl Fn(Time) -> Duration) ->
     let records = &facts.records;
     let context = records.contexts.get(&job.context);
     let owner = records.owners.get(&job.context);
-    let driver = owner.and_then(|one| one.value.owner.as_ref());
+    let driver = owner.and_then(|record| record.value.owner.as_ref());
     let is_alive = driver
-        .and_then(|one| facts.process(one.driver))
+        .and_then(|owner| facts.process(owner.driver))
         .is_some_and(|process| process.is_alive());
-    let runs = context
-        .is_some_and(|one| one.value.state == ContextState::Running && age(one.at) > JOB_SOON);
+    let runs = context.is_some_and(|context| {
+        context.value.state == ContextState::Running && age(context.at) > JOB_SOON
+    });
     is_alive && runs
 }
 
@@ -214,7 +215,7 @@ mod tests {
         history
     }
 
-    fn raises(history: &mut History) {
+    fn writes_heartbeat(history: &mut History) {
         let version = history.facts.records.singleton.as_ref().unwrap().version;
         let layout = crate::oracle::support::history::layout();
         let count = history.facts.records.pulse.as_ref().unwrap().value.count + 1;
@@ -223,7 +224,7 @@ mod tests {
             .check(layout.singleton(), version)
             .put_any(
                 layout.pulse(),
-                crate::oracle::support::history::pulse(1, count),
+                crate::oracle::support::history::store_heartbeat(1, count),
             );
         history.writes(&server(1, 1), &raise);
     }
@@ -233,9 +234,12 @@ mod tests {
         for (millis, good) in [(5_000, true), (9_000, false)] {
             let mut history = cluster();
             history.creates_call(&server(2, 1), "c");
-            raises(&mut history);
+            writes_heartbeat(&mut history);
             history.wait(millis).looks();
-            let found = history.verdict().err().map(|one| one.fingerprint);
+            let found = history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint);
             assert_eq!(found.is_none(), good, "{millis} ms: {found:?}");
         }
     }
@@ -246,7 +250,7 @@ mod tests {
         history.looks();
         assert_eq!(history.fails(), "timely_work/pulse");
         let mut history = cluster();
-        raises(&mut history);
+        writes_heartbeat(&mut history);
         history.wait(5_000).looks();
         assert_eq!(history.verdict(), Ok(()));
     }
@@ -254,7 +258,7 @@ mod tests {
     #[test]
     fn a_challenge_is_answered() {
         let mut history = cluster();
-        raises(&mut history);
+        writes_heartbeat(&mut history);
         history
             .wait(1_000)
             .challenges(&server(2, 1))

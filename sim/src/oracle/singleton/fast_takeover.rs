@@ -35,7 +35,7 @@ struct Candidate {
     /// Its challenge or claim in flight.
     busy: Option<Ticket>,
     /// The size of the last roster that it read, which determines its turn.
-    listed: usize,
+    members: usize,
 }
 
 impl Oracle for FastTakeover {
@@ -57,27 +57,27 @@ impl Oracle for FastTakeover {
                 input: Input::Committed { ticket, .. },
                 ..
             } => {
-                if let Some(one) = self.nodes.get_mut(node) {
-                    one.busy.take_if(|busy| busy == ticket);
+                if let Some(candidate) = self.nodes.get_mut(node) {
+                    candidate.busy.take_if(|busy| busy == ticket);
                 }
             }
             Observation::Output {
                 node,
                 output: Output::Event(event),
             } => {
-                let one = self.nodes.entry(*node).or_default();
+                let candidate = self.nodes.entry(*node).or_default();
                 let clock = facts.at_node(*node).map(|process| process.clock);
                 match event {
                     ClusterEvent::ProofOfDeath { .. } => {
-                        one.since = clock.filter(|_| one.busy.is_none());
+                        candidate.since = clock.filter(|_| candidate.busy.is_none());
                     }
                     // The order of candidates may have changed.
                     ClusterEvent::RosterChanged { listed, .. } => {
-                        (one.since, one.listed) = (None, listed.len());
+                        (candidate.since, candidate.members) = (None, listed.len());
                     }
-                    ClusterEvent::SingletonMoved { .. } => one.since = None,
-                    ClusterEvent::StoreReachable { .. } if one.since.is_some() => {
-                        one.since = None;
+                    ClusterEvent::SingletonMoved { .. } => candidate.since = None,
+                    ClusterEvent::StoreReachable { .. } if candidate.since.is_some() => {
+                        candidate.since = None;
                         excused!(NAME, "late");
                     }
                     _ => {}
@@ -96,13 +96,13 @@ impl Oracle for FastTakeover {
                 if !claims && !shape.puts(Kind::Challenge) {
                     return Ok(());
                 }
-                let one = self.nodes.entry(*node).or_default();
-                one.busy = Some(*ticket);
-                let since = one.since.take();
+                let candidate = self.nodes.entry(*node).or_default();
+                candidate.busy = Some(*ticket);
+                let since = candidate.since.take();
                 // A take-over with a roster change has other reasons (F4, R5).
                 let since = since.filter(|_| claims && !shape.puts(Kind::Cluster));
                 if let (Some(since), Some(process)) = (since, facts.at_node(*node)) {
-                    in_turn(at, since, one.listed, process, facts)?;
+                    in_turn(at, since, candidate.members, process, facts)?;
                 }
             }
             _ => {}
@@ -112,13 +112,13 @@ impl Oracle for FastTakeover {
 }
 
 /// Checks a claim by a candidate that has had its proof since `since`.
-fn in_turn(at: Time, since: Time, listed: usize, process: &Process, facts: &Facts) -> CheckResult {
+fn in_turn(at: Time, since: Time, members: usize, process: &Process, facts: &Facts) -> CheckResult {
     // The holder is no candidate, and the first candidate does not wait.
-    let others = u32::try_from(listed.saturating_sub(2)).unwrap_or(u32::MAX);
+    let others = u32::try_from(members.saturating_sub(2)).unwrap_or(u32::MAX);
     let turn = facts.times.candidate_delay().saturating_mul(others);
     let waited = process.clock.since(since);
     let span = facts.times.store_unreachable_after().saturating_add(waited);
-    let leaves = facts.servers().any(|one| one.leaves);
+    let leaves = facts.servers().any(|server| server.leaves);
     let classes = envelope::STOPPED | envelope::CLOCK | envelope::STORE;
     ensure_unless!(
         facts.mixed || leaves || !facts.envelope.spared(at, span, classes, process.node),

@@ -137,7 +137,7 @@ impl SingleEffectiveSingleton {
             .process(by.incarnation)
             .is_some_and(|process| process.role == Role::Server);
         let authority = facts.changes.iter().map(authority).max();
-        if !is_server || authority.is_none_or(|one| one == Authority::Nothing) {
+        if !is_server || authority.is_none_or(|needed| needed == Authority::Nothing) {
             return Ok(());
         }
         let holds = facts.holder() == Some(by)
@@ -153,7 +153,11 @@ impl SingleEffectiveSingleton {
             writes(&facts.changes),
             or_none(facts.holder())
         );
-        let epoch = facts.records.singleton.as_ref().map(|one| one.value.epoch);
+        let epoch = facts
+            .records
+            .singleton
+            .as_ref()
+            .map(|tenure| tenure.value.epoch);
         ensure!(
             NAME,
             at,
@@ -171,7 +175,7 @@ impl SingleEffectiveSingleton {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::support::history::{History, layout, pulse, server};
+    use crate::oracle::support::history::{History, layout, server, store_heartbeat};
 
     fn cluster() -> History {
         History::cluster(SingleEffectiveSingleton::default(), vec![])
@@ -194,7 +198,9 @@ mod tests {
         assert_eq!(history.fails(), "single_effective_singleton/not the holder");
         let mut history = cluster();
         history.claims(&server(2, 1), &server(2, 1));
-        let raised = history.transaction().put_any(layout().pulse(), pulse(1, 9));
+        let raised = history
+            .transaction()
+            .put_any(layout().pulse(), store_heartbeat(1, 9));
         history.writes(&server(1, 1), &raised);
         assert_eq!(history.fails(), "single_effective_singleton/not the holder");
     }
@@ -210,8 +216,8 @@ mod tests {
     #[test]
     fn an_epoch_that_does_not_follow_its_predecessor_is_a_violation() {
         let mut history = cluster();
-        let office = crate::oracle::support::history::office(3, &server(2, 1));
-        let skipping = history.transaction().put_any(layout().singleton(), office);
+        let tenure = crate::oracle::support::history::singleton_record(3, &server(2, 1));
+        let skipping = history.transaction().put_any(layout().singleton(), tenure);
         history.writes(&server(2, 1), &skipping);
         assert_eq!(history.fails(), "single_effective_singleton/epoch");
     }

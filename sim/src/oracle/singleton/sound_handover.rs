@@ -68,7 +68,7 @@ impl Oracle for SoundHandover {
     }
 
     fn listens(&self) -> u32 {
-        kinds::LIFECYCLE | kinds::BEAT | kinds::EVENT | kinds::COMMIT | kinds::VIEWS
+        kinds::LIFECYCLE | kinds::HEARTBEAT | kinds::EVENT | kinds::COMMIT | kinds::VIEWS
     }
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
@@ -79,8 +79,8 @@ impl Oracle for SoundHandover {
             Observation::Input {
                 node,
                 clock,
-                input: Input::Beat(beat),
-            } => self.of(*node).heard(*clock, beat, facts),
+                input: Input::Beat(heartbeat),
+            } => self.of(*node).on_heartbeat(*clock, heartbeat, facts),
             Observation::Views { views } => {
                 for (node, view) in views.iter().filter(|(_, view)| !view.ready) {
                     let members = view.members.iter();
@@ -94,10 +94,11 @@ impl Oracle for SoundHandover {
                     return Ok(());
                 };
                 match output {
-                    Output::Event(event) => self.of(*node).learned(server, event),
+                    Output::Event(event) => self.of(*node).on_event(server, event),
                     Output::Commit { transaction, .. } if server.leaves => {
                         let holder = new_holder(transaction, facts);
-                        if let Some(successor) = holder.filter(|one| *one != server.identity) {
+                        if let Some(successor) = holder.filter(|holder| *holder != server.identity)
+                        {
                             self.of(*node).check(at, server, &successor, facts)?;
                         }
                     }
@@ -131,8 +132,8 @@ fn new_holder(transaction: &Transaction, facts: &Facts) -> Option<Identity> {
 }
 
 impl Knowledge {
-    fn heard(&mut self, clock: Time, beat: &Beat, facts: &Facts) {
-        let incarnation = beat.from.incarnation;
+    fn on_heartbeat(&mut self, clock: Time, heartbeat: &Beat, facts: &Facts) {
+        let incarnation = heartbeat.from.incarnation;
         let known = self
             .peers
             .iter()
@@ -151,16 +152,16 @@ impl Knowledge {
             .times
             .store_unreachable_after()
             .saturating_add(facts.times.member_heartbeat_interval());
-        let store = (Duration::from_millis(beat.store_age_ms) < limit).then_some(clock);
-        if beat.sequence > peer.sequence {
-            (peer.sequence, peer.had_store, peer.has_store) = (beat.sequence, store, store);
+        let store = (Duration::from_millis(heartbeat.store_age_ms) < limit).then_some(clock);
+        if heartbeat.sequence > peer.sequence {
+            (peer.sequence, peer.had_store, peer.has_store) = (heartbeat.sequence, store, store);
         } else {
             // A receiver that has forgotten the sender takes an old heartbeat for new.
             (peer.had_store, peer.has_store) = (store.or(peer.had_store), None);
         }
     }
 
-    fn learned(&mut self, server: &Process, event: &ClusterEvent) {
+    fn on_event(&mut self, server: &Process, event: &ClusterEvent) {
         match event {
             ClusterEvent::RosterChanged { generation, listed } => {
                 self.generation = Some(*generation);
@@ -195,7 +196,8 @@ impl Knowledge {
             excused!(NAME, "unfit", "leaving", "passed over");
             return Ok(());
         }
-        let is_recent = |heard: Time| holder.clock.since(heard) < facts.times.unreachable_after();
+        let is_recent =
+            |received: Time| holder.clock.since(received) < facts.times.unreachable_after();
         let mut candidates = self.members.iter().take(CANDIDATES);
         let had_store = self.peer(successor).and_then(|peer| peer.had_store);
         ensure_unless!(
@@ -216,18 +218,18 @@ impl Knowledge {
             holder.name
         );
         let is_fit = |member: &&Identity| {
-            let heard = self.peer(member).and_then(|peer| peer.has_store);
+            let received = self.peer(member).and_then(|peer| peer.has_store);
             let process = facts.process(member.incarnation);
-            heard.is_some_and(|heard| heard > self.changed && is_recent(heard))
+            received.is_some_and(|received| received > self.changed && is_recent(received))
                 && process.is_some_and(|process| process.is_alive() && !process.leaves)
         };
         let candidates = self.members.iter().take(CANDIDATES);
         let older = candidates
             .take_while(|member| *member != successor)
             .find(is_fit);
-        let whole = at.since(Time::ZERO);
+        let elapsed = at.since(Time::ZERO);
         ensure_unless!(
-            !is_first || !facts.envelope.free_of(at, whole, envelope::NET),
+            !is_first || !facts.envelope.free_of(at, elapsed, envelope::NET),
             NAME,
             at,
             older.is_none(),
@@ -258,7 +260,7 @@ mod tests {
             .wait(1_000)
             .input(1, &Input::Command(Command::Leave));
         for (number, store_age_ms) in (2..).zip(store_ages_ms) {
-            let beat = Beat {
+            let heartbeat = Beat {
                 from: server(number, 1),
                 sequence: 1,
                 generation,
@@ -268,7 +270,7 @@ mod tests {
                 store_age_ms,
                 vacant: false,
             };
-            history.input(1, &Input::Beat(beat));
+            history.input(1, &Input::Beat(heartbeat));
         }
         history
     }

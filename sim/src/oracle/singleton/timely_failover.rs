@@ -31,7 +31,7 @@ const SLACK: Duration = Duration::from_millis(2_500);
 #[derive(Debug, Default)]
 pub(crate) struct TimelyFailover {
     /// The generation that includes every live server, and since when it was seen to.
-    whole: Option<(Generation, Time)>,
+    complete: Option<(Generation, Time)>,
     ready: BTreeMap<Incarnation, Epoch>,
 }
 
@@ -57,8 +57,8 @@ impl Oracle for TimelyFailover {
             }
             Observation::Store(_) => self.committed(at, facts),
             Observation::Views { .. } => {
-                self.look(at, facts)?;
-                stands_still(at, facts)
+                self.check_sample(at, facts)?;
+                check_stall(at, facts)
             }
             _ => Ok(()),
         }
@@ -66,29 +66,29 @@ impl Oracle for TimelyFailover {
 }
 
 impl TimelyFailover {
-    fn look(&mut self, at: Time, facts: &Facts) -> CheckResult {
-        let Some(office) = facts.records.singleton.as_ref() else {
+    fn check_sample(&mut self, at: Time, facts: &Facts) -> CheckResult {
+        let Some(tenure) = facts.records.singleton.as_ref() else {
             return Ok(());
         };
-        let holder = office.value.holder.incarnation;
+        let holder = tenure.value.holder.incarnation;
         let Some(process) = facts.process(holder) else {
             return Ok(());
         };
         let Some(died) = process.ended else {
-            self.gather(at, facts);
-            let ready = self.ready.get(&holder) == Some(&office.value.epoch);
-            let span = bound(facts);
+            self.note_complete_roster(at, facts);
+            let ready = self.ready.get(&holder) == Some(&tenure.value.epoch);
+            let span = failover_limit(facts);
             let sound = facts.sound(process.node, span) && !facts.mixed;
             ensure_unless!(
                 !sound,
                 NAME,
                 at,
-                ready || at.since(office.at) <= span,
+                ready || at.since(tenure.at) <= span,
                 "not served",
                 "{} took the singleton in epoch {} {:.3?} ago and still does not serve",
                 process.name,
-                office.value.epoch,
-                at.since(office.at)
+                tenure.value.epoch,
+                at.since(tenure.at)
             );
             return Ok(());
         };
@@ -120,7 +120,7 @@ impl TimelyFailover {
             facts.mixed || !self.can_move(process, died, facts),
             NAME,
             at,
-            lasted <= bound(facts),
+            lasted <= failover_limit(facts),
             "late",
             "the singleton holder {} died {lasted:.3?} ago, and no member took over in time",
             process.name
@@ -129,11 +129,11 @@ impl TimelyFailover {
     }
 
     /// Notes since when the roster has included every live server.
-    fn gather(&mut self, at: Time, facts: &Facts) {
+    fn note_complete_roster(&mut self, at: Time, facts: &Facts) {
         let roster = facts.roster();
-        let roster = roster.filter(|all| facts.servers().all(|one| all.lists(&one.identity)));
-        let known = self.whole;
-        self.whole = roster.map(|roster| {
+        let roster = roster.filter(|all| facts.servers().all(|server| all.lists(&server.identity)));
+        let known = self.complete;
+        self.complete = roster.map(|roster| {
             let same = known.filter(|(generation, _)| *generation == roster.generation);
             same.unwrap_or((roster.generation, at))
         });
@@ -141,24 +141,27 @@ impl TimelyFailover {
 
     /// Whether the holder's death is the only fault, and a member can take over.
     fn can_move(&self, holder: &Process, died: Time, facts: &Facts) -> bool {
-        let whole = self.whole.map(|(_, since)| since);
-        let whole =
-            whole.filter(|since| since.after(facts.times.store_heartbeat_interval()) <= died);
-        let is_old = |at: Time| whole.is_some_and(|whole| at <= whole);
-        let others_hit = facts.envelope.troubles().iter().any(|one| {
-            let is_holder_death = one.hits == [holder.node] && one.classes & envelope::DEATH != 0;
-            let recent = one
+        let complete = self.complete.map(|(_, since)| since);
+        let complete =
+            complete.filter(|since| since.after(facts.times.store_heartbeat_interval()) <= died);
+        let is_old = |at: Time| complete.is_some_and(|complete| at <= complete);
+        let others_hit = facts.envelope.disruptions().iter().any(|disruption| {
+            let is_holder_death =
+                disruption.hits == [holder.node] && disruption.classes & envelope::DEATH != 0;
+            let recent = disruption
                 .until
-                .is_none_or(|until| until.after(calm_before(facts)) >= died);
-            recent && !is_holder_death && !(is_old(one.from) && is_first_start(one, facts))
+                .is_none_or(|until| until.after(quiet_before(facts)) >= died);
+            recent
+                && !is_holder_death
+                && !(is_old(disruption.from) && is_first_start(disruption, facts))
         });
         let candidate = facts.roster().is_some_and(|roster| {
-            roster.listed.iter().any(|one| {
+            roster.listed.iter().any(|member| {
                 let process = facts
-                    .process(one.incarnation)
+                    .process(member.incarnation)
                     .filter(|process| process.is_alive());
                 process.is_some_and(|process| {
-                    process.began.after(bound(facts)) < died || is_old(process.began)
+                    process.began.after(failover_limit(facts)) < died || is_old(process.began)
                 })
             })
         });
@@ -167,68 +170,68 @@ impl TimelyFailover {
 }
 
 /// Whether a disruption is only a server's first start, or its reincarnation while joining (F2).
-fn is_first_start(one: &Disruption, facts: &Facts) -> bool {
+fn is_first_start(disruption: &Disruption, facts: &Facts) -> bool {
     let own = envelope::ORDERLY | envelope::SELF;
     let mut processes = facts
         .processes()
         .iter()
-        .filter(|process| one.hits == [process.node]);
-    one.index.is_none()
-        && one.classes & !own == 0
+        .filter(|process| disruption.hits == [process.node]);
+    disruption.index.is_none()
+        && disruption.classes & !own == 0
         && processes.all(|process| {
-            process.began >= one.from || process.stopped == Some(StopReason::Reincarnate)
+            process.began >= disruption.from || process.stopped == Some(StopReason::Reincarnate)
         })
 }
 
 /// S6: a member that sees the store heartbeat stalled for `hung-after` challenges the holder,
 /// heartbeats or not. So a running member with the store takes over in time, whatever the network
 /// does.
-fn stands_still(at: Time, facts: &Facts) -> CheckResult {
+fn check_stall(at: Time, facts: &Facts) -> CheckResult {
     let records = &facts.records;
-    let (Some(pulse), Some(office), Some(cluster)) =
+    let (Some(heartbeat), Some(tenure), Some(cluster)) =
         (&records.pulse, &records.singleton, &records.cluster)
     else {
         return Ok(());
     };
-    let span = facts.times.hung_after.saturating_add(bound(facts));
+    let span = facts.times.hung_after.saturating_add(failover_limit(facts));
     // Only members can take over, so a roster change restarts the time.
-    let still = at.since(pulse.at.max(office.at).max(cluster.at));
+    let stalled = at.since(heartbeat.at.max(tenure.at).max(cluster.at));
     if facts.mixed {
         excused!(NAME, "stands still");
         return Ok(());
     }
-    let able = cluster.value.roster.listed.iter().find(|one| {
+    let candidate = cluster.value.roster.listed.iter().find(|member| {
         let process = facts
-            .process(one.incarnation)
+            .process(member.incarnation)
             .filter(|process| process.is_alive());
         process.is_some_and(|process| {
             let since =
                 at.since(process.began) > span.saturating_add(facts.times.unreachable_after());
-            **one != office.value.holder && since && facts.sound(process.node, span)
+            **member != tenure.value.holder && since && facts.sound(process.node, span)
         })
     });
     ensure_unless!(
-        able.is_none(),
+        candidate.is_none(),
         NAME,
         at,
-        still <= span,
+        stalled <= span,
         "stands still",
-        "the store heartbeat has not advanced for {still:.3?}, though {} is running, reaches the \
+        "the store heartbeat has not advanced for {stalled:.3?}, though {} is running, reaches the \
          store and could take over (rule S6)",
-        or_none(able)
+        or_none(candidate)
     );
     Ok(())
 }
 
 /// The quiet period needed before the death.
-fn calm_before(facts: &Facts) -> Duration {
+fn quiet_before(facts: &Facts) -> Duration {
     facts
         .times
         .stable_after
         .saturating_add(facts.times.unreachable_after())
 }
 
-fn bound(facts: &Facts) -> Duration {
+fn failover_limit(facts: &Facts) -> Duration {
     let times = &facts.times;
     let servers = u32::try_from(facts.seeds.len()).unwrap_or(u32::MAX);
     times
@@ -243,7 +246,7 @@ fn bound(facts: &Facts) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::support::history::{History, layout, pulse, server};
+    use crate::oracle::support::history::{History, layout, server, store_heartbeat};
     use crate::schedule::model::{FaultKind, Target};
 
     fn cluster() -> History {
@@ -251,22 +254,22 @@ mod tests {
         let faults = vec![FaultKind::Pause { target }];
         let mut history = History::cluster(TimelyFailover::default(), faults);
         history.wait(60_000);
-        raises(&mut history, 1);
+        writes_heartbeat(&mut history, 1);
         history
     }
 
-    fn raises(history: &mut History, holder: u16) {
+    fn writes_heartbeat(history: &mut History, holder: u16) {
         let epoch = u64::from(holder);
         let raise = history.fenced();
-        let raise = raise.put_any(layout().pulse(), pulse(epoch, 9));
+        let raise = raise.put_any(layout().pulse(), store_heartbeat(epoch, 9));
         history.writes(&server(holder, 1), &raise);
     }
 
     #[test]
     fn pulse_does_not_stall_while_a_member_could_take_over() {
-        for (able, good) in [(true, false), (false, true)] {
+        for (candidate, good) in [(true, false), (false, true)] {
             let mut history = cluster();
-            if !able {
+            if !candidate {
                 history.pauses(2, true).pauses(3, true);
             }
             // The holder is alive but hangs.
@@ -306,7 +309,7 @@ mod tests {
                 history.event(2, ClusterEvent::OfficeReady { epoch });
             }
             history.wait(20_000);
-            raises(&mut history, 2);
+            writes_heartbeat(&mut history, 2);
             history.looks();
             assert_eq!(history.verdict().is_ok(), good);
         }
@@ -326,17 +329,17 @@ mod tests {
     #[test]
     fn a_restart_or_a_pending_join_counts_as_a_disruption() {
         for again in [true, false] {
-            let one = server(1, 1);
+            let first = server(1, 1);
             let two = server(2, 1);
             let three = server(3, 1);
             let mut history = History::cluster(TimelyFailover::default(), vec![]);
             if again {
                 history.dies(&three).begins(3, 2);
-                history.rosters(&one, 4, vec![one.clone(), two, server(3, 2)]);
+                history.rosters(&first, 4, vec![first.clone(), two, server(3, 2)]);
             } else {
                 history.begins(4, 1);
             }
-            history.looks().wait(3_000).dies(&one).wait(8_000).looks();
+            history.looks().wait(3_000).dies(&first).wait(8_000).looks();
             assert_eq!(history.verdict(), Ok(()));
         }
     }

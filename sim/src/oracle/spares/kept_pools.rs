@@ -166,7 +166,7 @@ impl KeptPools {
         let mut missing: BTreeMap<String, &str> = pools
             .flat_map(|pool| slot_names(&pool.name, pool.size).map(|name| (name, &*pool.fit)))
             .collect();
-        let span = STOPPED_WITHIN.saturating_add(liveness::membership_bound(facts));
+        let span = STOPPED_WITHIN.saturating_add(liveness::membership_limit(facts));
         // The record names a dead holder for as long as no server runs.
         let is_holder_alive = facts
             .process(holder)

@@ -109,13 +109,13 @@ impl EventualDeletion {
         let jobs = records
             .done
             .iter()
-            .map(|(id, one)| ("job", id.as_str(), one.created));
+            .map(|(id, job)| ("job", id.as_str(), job.created));
         let contexts = records
             .ended
             .iter()
-            .map(|(id, one)| ("context", id.as_str(), one.created));
-        let calls = records.settled.iter().map(|(id, one)| {
-            let written = self.settled.get(id.as_str()).unwrap_or(&one.created);
+            .map(|(id, context)| ("context", id.as_str(), context.created));
+        let calls = records.settled.iter().map(|(id, call)| {
+            let written = self.settled.get(id.as_str()).unwrap_or(&call.created);
             ("operation", id.as_str(), *written)
         });
         let mut all = jobs.chain(contexts).chain(calls);
@@ -159,8 +159,8 @@ impl EventualDeletion {
         let mut unneeded = inventory
             .objects
             .iter()
-            .filter(|one| inventory.users(one, facts).next().is_none());
-        let object = unneeded.find(|one| !is_named(one) && !is_awaited(one))?;
+            .filter(|object| inventory.users(object, facts).next().is_none());
+        let object = unneeded.find(|object| !is_named(object) && !is_awaited(object))?;
         Some(format!("the unreferenced object {object}"))
     }
 }

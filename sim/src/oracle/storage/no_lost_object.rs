@@ -88,12 +88,14 @@ impl NoLostObject {
     fn check_history(&self, at: Time, facts: &Facts) -> CheckResult {
         for change in &facts.changes {
             let (id, created) = match change {
-                Change::Done(id, step) if step.after.is_none() => {
-                    (id.as_str(), step.before.as_ref().map(|one| one.created))
-                }
-                Change::Ended(id, step) if step.after.is_none() => {
-                    (id.as_str(), step.before.as_ref().map(|one| one.created))
-                }
+                Change::Done(id, step) if step.after.is_none() => (
+                    id.as_str(),
+                    step.before.as_ref().map(|stored| stored.created),
+                ),
+                Change::Ended(id, step) if step.after.is_none() => (
+                    id.as_str(),
+                    step.before.as_ref().map(|stored| stored.created),
+                ),
                 _ => continue,
             };
             let due = created.map(|created| created.after(facts.times.cleanup_after));

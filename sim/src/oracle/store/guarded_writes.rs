@@ -55,7 +55,7 @@ impl Oracle for GuardedWrites {
         let broken = match process.role {
             Role::Driver => {
                 let launched = facts.launched.get(&written.by.incarnation);
-                driver(&shape, launched.map(|one| &one.context))
+                driver(&shape, launched.map(|launch| &launch.context))
             }
             Role::Server => cluster(&shape).or_else(|| records(&shape)),
         };
@@ -99,9 +99,9 @@ fn driver(shape: &Shape<'_>, context: Option<&ContextId>) -> Broken {
         ));
     }
     let context = context?;
-    let foreign = |(kind, one): (Kind, &Operation)| match kind {
-        Kind::Owner | Kind::Context | Kind::Life => one.key().name() != context.as_str(),
-        Kind::Job => !one.key().as_str().contains(&format!("/{context}/")),
+    let foreign = |(kind, operation): (Kind, &Operation)| match kind {
+        Kind::Owner | Kind::Context | Kind::Life => operation.key().name() != context.as_str(),
+        Kind::Job => !operation.key().as_str().contains(&format!("/{context}/")),
         Kind::Done | Kind::Place | Kind::Key => false,
         // This record names a job that ends in the same transaction.
         Kind::LongLived => !shape.creates(Kind::Done),
@@ -149,10 +149,10 @@ fn cluster(shape: &Shape<'_>) -> Broken {
             "announced a partition without guarding `cluster` (rules R4, W3)",
         ));
     }
-    let founds = shape.creates(Kind::Cluster);
+    let bootstraps = shape.creates(Kind::Cluster);
     let whole = [Kind::Singleton, Kind::Pulse, Kind::Challenge, Kind::Split];
     need(
-        !founds || whole.iter().all(|kind| shape.creates(*kind)),
+        !bootstraps || whole.iter().all(|kind| shape.creates(*kind)),
         "founding",
         "bootstrapped the cluster without all of its records (rule F3)",
     )
@@ -262,8 +262,8 @@ const fn is_adhoc(call: &CallRecord) -> bool {
 
 /// Whether the transaction expires an operation, which any server may do (C4).
 fn expires(shape: &Shape<'_>) -> bool {
-    shape.any(Kind::Settled, |one| {
-        let Operation::Create { value, .. } = one else {
+    shape.any(Kind::Settled, |operation| {
+        let Operation::Create { value, .. } = operation else {
             return false;
         };
         let record: Option<CallRecord> = value.read().ok();
@@ -282,7 +282,8 @@ fn expires(shape: &Shape<'_>) -> bool {
 mod tests {
     use super::*;
     use crate::oracle::support::history::{
-        History, call_record, driver, job_record, layout, office, owner, pulse, server,
+        History, call_record, driver, job_record, layout, owner, server, singleton_record,
+        store_heartbeat,
     };
     use doyen_core::identity::{CallId, JobId};
     use doyen_core::records::job::JobState;
@@ -316,17 +317,20 @@ mod tests {
         for (transaction, rule) in [
             (
                 bare()
-                    .put(layout().singleton(), office(2, &two), Version(9))
-                    .put_any(layout().pulse(), pulse(2, 0)),
+                    .put(layout().singleton(), singleton_record(2, &two), Version(9))
+                    .put_any(layout().pulse(), store_heartbeat(2, 0)),
                 "office",
             ),
             (
                 bare()
-                    .put(layout().singleton(), office(2, &two), Version(9))
+                    .put(layout().singleton(), singleton_record(2, &two), Version(9))
                     .check(cluster_key(), Version(3)),
                 "pulse",
             ),
-            (bare().put_any(layout().pulse(), pulse(1, 1)), "pulse fence"),
+            (
+                bare().put_any(layout().pulse(), store_heartbeat(1, 1)),
+                "pulse fence",
+            ),
             (
                 bare().put(layout().split(), "{}".into(), Version(0)),
                 "split",
@@ -362,12 +366,12 @@ mod tests {
     fn a_driver_writes_under_its_fence_and_only_its_own() {
         let id = ContextId::new("a");
         let job = encode(&job_record("a", "j", JobState::Running));
-        let one = layout().job(&id, &JobId::new("j"));
+        let first = layout().job(&id, &JobId::new("j"));
         let other = ContextId::new("b");
         let none = || doyen_core::store::transaction::TransactionId("t".into());
         for (transaction, rule) in [
             (
-                Transaction::new(none()).put(one.clone(), job.clone(), Version(0)),
+                Transaction::new(none()).put(first.clone(), job.clone(), Version(0)),
                 Some("driver without fence"),
             ),
             (
@@ -387,14 +391,17 @@ mod tests {
             (
                 Transaction::new(none())
                     .check(layout().owner(&id), Version(0))
-                    .put(one, job, Version(0)),
+                    .put(first, job, Version(0)),
                 None,
             ),
         ] {
             let mut history = History::cluster(GuardedWrites, vec![]);
             history.launches(1, "a", 1, 1);
             history.commits(&driver(1), &transaction);
-            let found = history.verdict().err().map(|one| one.fingerprint);
+            let found = history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint);
             assert_eq!(found, rule.map(|rule| format!("guarded_writes/{rule}")));
         }
     }

@@ -24,7 +24,7 @@ const NAME: &str = "valid_timestamps";
 /// The most that a sound clock gains between two responses, in milliseconds.
 const LEAP: u64 = 5_000;
 /// How late a commit may arrive.
-const ON_ITS_WAY: Duration = Duration::from_secs(10);
+const COMMIT_DELAY_MAX: Duration = Duration::from_secs(10);
 /// Slack in milliseconds, for rounding and a commit in flight.
 const SLACK: u64 = 2_000;
 
@@ -40,7 +40,7 @@ struct ClockEstimate {
     /// The store's time minus its own at the last response, in milliseconds.
     ahead: Option<u64>,
     /// The largest offset that it ever believed. An end may be written long after it happened.
-    most: u64,
+    max: u64,
     /// The largest offset since the store's clock last stepped back.
     recent: u64,
     /// When that step happened, by its own clock, and the offset before it. Decisions from then may
@@ -51,7 +51,7 @@ struct ClockEstimate {
 }
 
 impl ClockEstimate {
-    fn told(&mut self, clock: Time, stamp: Stamp) {
+    fn on_timestamp(&mut self, clock: Time, stamp: Stamp) {
         let ahead = stamp.0.saturating_sub(clock.as_millis());
         let leaps = self
             .ahead
@@ -66,20 +66,22 @@ impl ClockEstimate {
                 self.recent = ahead;
             }
             self.recent = self.recent.max(ahead);
-            self.most = self.most.max(ahead);
+            self.max = self.max.max(ahead);
         }
     }
 
     /// The latest time that it may ever have believed.
     const fn latest(&self, clock: Time) -> u64 {
-        counted_on(self.most, clock)
+        counted_on(self.max, clock)
     }
 
     /// The latest time that it may have believed when it decided what is committed now.
     fn present(&self, clock: Time) -> u64 {
-        let before = self.before.filter(|(at, _)| clock.since(*at) < ON_ITS_WAY);
-        let most = before.map_or(self.recent, |(_, before)| before.max(self.recent));
-        counted_on(most, clock)
+        let before = self
+            .before
+            .filter(|(at, _)| clock.since(*at) < COMMIT_DELAY_MAX);
+        let max = before.map_or(self.recent, |(_, before)| before.max(self.recent));
+        counted_on(max, clock)
     }
 }
 
@@ -113,7 +115,7 @@ impl Oracle for ValidTimestamps {
                     } => found.stamp,
                     _ => return Ok(()),
                 };
-                self.of(*node).told(*clock, stamp);
+                self.of(*node).on_timestamp(*clock, stamp);
             }
             Observation::Store(written) if !facts.changes.is_empty() => {
                 return self.written(at, written.by, facts);

@@ -52,7 +52,7 @@ struct Kind {
 #[derive(Clone, Debug, Default)]
 pub struct Envelope {
     kinds: Vec<Kind>,
-    troubles: Vec<Disruption>,
+    disruptions: Vec<Disruption>,
 }
 
 impl Envelope {
@@ -73,7 +73,7 @@ impl Envelope {
                     ),
                 })
                 .collect(),
-            troubles: Vec::new(),
+            disruptions: Vec::new(),
         }
     }
 
@@ -88,8 +88,8 @@ impl Envelope {
 
     /// All disruptions so far, by start time.
     #[must_use]
-    pub fn troubles(&self) -> &[Disruption] {
-        &self.troubles
+    pub fn disruptions(&self) -> &[Disruption] {
+        &self.disruptions
     }
 
     /// Records that a scheduled fault starts or ends.
@@ -111,9 +111,9 @@ impl Envelope {
             };
             self.add(Some(index), kind.classes, hits, at, until);
         } else {
-            let open = |one: &&mut Disruption| one.index == Some(index);
-            for trouble in self.troubles.iter_mut().filter(open) {
-                trouble.until = Some(at);
+            let open = |disruption: &&mut Disruption| disruption.index == Some(index);
+            for disruption in self.disruptions.iter_mut().filter(open) {
+                disruption.until = Some(at);
             }
         }
     }
@@ -128,19 +128,25 @@ impl Envelope {
         if paused {
             self.add(None, STOPPED, vec![node], at, None);
         } else {
-            let open = |one: &&mut Disruption| {
-                one.index.is_none() && one.until.is_none() && one.hits == [node]
+            let open = |disruption: &&mut Disruption| {
+                disruption.index.is_none()
+                    && disruption.until.is_none()
+                    && disruption.hits == [node]
             };
-            for trouble in self.troubles.iter_mut().filter(open) {
-                trouble.until = Some(at);
+            for disruption in self.disruptions.iter_mut().filter(open) {
+                disruption.until = Some(at);
             }
         }
     }
 
     /// Ends all disruptions.
     pub fn heal(&mut self, at: Time) {
-        for trouble in self.troubles.iter_mut().filter(|one| one.until.is_none()) {
-            trouble.until = Some(at);
+        for disruption in self
+            .disruptions
+            .iter_mut()
+            .filter(|disruption| disruption.until.is_none())
+        {
+            disruption.until = Some(at);
         }
     }
 
@@ -153,15 +159,15 @@ impl Envelope {
     /// Whether no disruption of these classes hit `node` within `span` before `at`.
     #[must_use]
     pub fn spared(&self, at: Time, span: Duration, classes: Classes, node: NodeId) -> bool {
-        !self.any(at, span, classes, |one| {
-            one.hits.is_empty() || one.hits.contains(&node)
+        !self.any(at, span, classes, |disruption| {
+            disruption.hits.is_empty() || disruption.hits.contains(&node)
         })
     }
 
     /// Whether no network fault hit `node` or degraded one of its links within `span` before `at`.
     pub(crate) fn links_spared(&self, at: Time, span: Duration, node: NodeId) -> bool {
-        let reaches_all = |one: &Disruption| {
-            let kind = one.index.and_then(|index| self.kinds.get(index));
+        let reaches_all = |disruption: &Disruption| {
+            let kind = disruption.index.and_then(|index| self.kinds.get(index));
             kind.is_some_and(|kind| kind.reaches_all)
         };
         self.spared(at, span, NET, node) && !self.any(at, span, NET, reaches_all)
@@ -171,11 +177,11 @@ impl Envelope {
     /// earlier disruptions ended long enough ago to reconnect.
     #[must_use]
     pub fn is_steady(&self, at: Time, span: Duration) -> bool {
-        self.troubles.iter().all(|one| {
-            let kind = one.index.and_then(|index| self.kinds.get(index));
+        self.disruptions.iter().all(|disruption| {
+            let kind = disruption.index.and_then(|index| self.kinds.get(index));
             let stays = kind.is_some_and(|kind| kind.stays);
-            let over = one.until.map(|until| until.after(RECONNECT));
-            let changed = over.or(stays.then_some(one.from));
+            let over = disruption.until.map(|until| until.after(RECONNECT));
+            let changed = over.or(stays.then_some(disruption.from));
             changed.is_some_and(|changed| changed.after(span) < at)
         })
     }
@@ -184,17 +190,17 @@ impl Envelope {
     #[must_use]
     pub fn is_unchanged(&self, at: Time, span: Duration, classes: Classes) -> bool {
         let of = self
-            .troubles
+            .disruptions
             .iter()
-            .filter(|one| one.classes & classes != 0);
-        let repeats = |one: &Disruption| {
-            let kind = one.index.and_then(|index| self.kinds.get(index));
+            .filter(|disruption| disruption.classes & classes != 0);
+        let repeats = |disruption: &Disruption| {
+            let kind = disruption.index.and_then(|index| self.kinds.get(index));
             kind.is_some_and(|kind| kind.repeats)
         };
-        let changed = of.map(|one| match one.until {
+        let changed = of.map(|disruption| match disruption.until {
             Some(until) => until.after(RECONNECT),
-            None if repeats(one) => at,
-            None => one.from,
+            None if repeats(disruption) => at,
+            None => disruption.from,
         });
         changed.fold(Time::ZERO, Time::max).after(span) < at
     }
@@ -204,8 +210,8 @@ impl Envelope {
     #[must_use]
     pub fn calm_since(&self) -> Option<Time> {
         let mut last = Time::ZERO;
-        for trouble in &self.troubles {
-            last = last.max(trouble.until?);
+        for disruption in &self.disruptions {
+            last = last.max(disruption.until?);
         }
         Some(last)
     }
@@ -214,9 +220,12 @@ impl Envelope {
     #[must_use]
     pub fn healed_since(&self) -> Option<Time> {
         let mut last = Time::ZERO;
-        let outside = self.troubles.iter().filter(|one| one.classes & SELF == 0);
-        for trouble in outside {
-            last = last.max(trouble.until?);
+        let outside = self
+            .disruptions
+            .iter()
+            .filter(|disruption| disruption.classes & SELF == 0);
+        for disruption in outside {
+            last = last.max(disruption.until?);
         }
         Some(last)
     }
@@ -224,14 +233,14 @@ impl Envelope {
     /// The start of the current series of disruptions less than `gap` apart. `None` in a quiet
     /// period.
     #[must_use]
-    pub fn troubled_since(&self, at: Time, gap: Duration) -> Option<Time> {
+    pub fn disrupted_since(&self, at: Time, gap: Duration) -> Option<Time> {
         let mut since: Option<Time> = None;
         let mut until = Time::ZERO;
-        for trouble in &self.troubles {
-            if since.is_none() || trouble.from > until.after(gap) {
-                since = Some(trouble.from);
+        for disruption in &self.disruptions {
+            if since.is_none() || disruption.from > until.after(gap) {
+                since = Some(disruption.from);
             }
-            until = until.max(trouble.until.unwrap_or(at));
+            until = until.max(disruption.until.unwrap_or(at));
         }
         since.filter(|_| at <= until.after(gap))
     }
@@ -243,10 +252,10 @@ impl Envelope {
         classes: Classes,
         hits: impl Fn(&Disruption) -> bool,
     ) -> bool {
-        self.troubles.iter().any(|one| {
-            one.classes & classes != 0
-                && one.until.is_none_or(|until| until.after(span) >= at)
-                && hits(one)
+        self.disruptions.iter().any(|disruption| {
+            disruption.classes & classes != 0
+                && disruption.until.is_none_or(|until| until.after(span) >= at)
+                && hits(disruption)
         })
     }
 
@@ -258,7 +267,7 @@ impl Envelope {
         from: Time,
         until: Option<Time>,
     ) {
-        self.troubles.push(Disruption {
+        self.disruptions.push(Disruption {
             index,
             classes,
             hits,
@@ -401,13 +410,13 @@ mod tests {
     fn close_disruptions_form_one_series() {
         let mut envelope = Envelope::new(&[pause(), pause()]);
         let gap = Duration::from_secs(5);
-        assert_eq!(envelope.troubled_since(at(1), gap), None);
+        assert_eq!(envelope.disrupted_since(at(1), gap), None);
         envelope.fault(at(10), 0, true, &[]);
         envelope.fault(at(12), 0, false, &[]);
         envelope.fault(at(15), 1, true, &[]);
         envelope.fault(at(16), 1, false, &[]);
-        assert_eq!(envelope.troubled_since(at(20), gap), Some(at(10)));
-        assert_eq!(envelope.troubled_since(at(30), gap), None);
+        assert_eq!(envelope.disrupted_since(at(20), gap), Some(at(10)));
+        assert_eq!(envelope.disrupted_since(at(30), gap), None);
     }
 
     #[test]

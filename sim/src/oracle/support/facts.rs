@@ -155,14 +155,17 @@ impl Facts {
         let all: Vec<String> = schedule
             .servers
             .iter()
-            .map(|one| one.name.clone())
+            .map(|server| server.name.clone())
             .collect();
         let seeds = schedule.servers.iter().map(|server| {
             let own = server.seed_list.clone();
             let list = if own.is_empty() { all.clone() } else { own };
             (server.name.clone(), list)
         });
-        let mut own_settings = schedule.servers.iter().flat_map(|one| one.settings.keys());
+        let mut own_settings = schedule
+            .servers
+            .iter()
+            .flat_map(|server| server.settings.keys());
         Self {
             at: Time::ZERO,
             quotas: schedule.quotas().unwrap_or_default(),
@@ -176,9 +179,13 @@ impl Facts {
             prefer_alike: !schedule
                 .servers
                 .iter()
-                .any(|one| one.settings.contains_key("down-if-alone")),
-            faults: schedule.faults.iter().map(|one| one.kind.clone()).collect(),
-            backs_up: schedule.faults.iter().any(|one| backs_up(&one.kind)),
+                .any(|server| server.settings.contains_key("down-if-alone")),
+            faults: schedule
+                .faults
+                .iter()
+                .map(|fault| fault.kind.clone())
+                .collect(),
+            backs_up: schedule.faults.iter().any(|fault| backs_up(&fault.kind)),
             seeds: seeds.collect(),
             envelope: Envelope::of(schedule),
             records: Records::default(),
@@ -265,8 +272,8 @@ impl Facts {
             } => self.envelope.fault(at, *index, *begins, hits),
             Observation::Deed { node, deed: effect } => self.performed_effect(at, *node, effect),
             Observation::Panicked { node, .. } => {
-                if let Some(one) = self.last_at_node_mut(*node) {
-                    one.ended = Some(at);
+                if let Some(process) = self.last_at_node_mut(*node) {
+                    process.ended = Some(at);
                 }
             }
             Observation::Asked { .. } if self.phase.0 != Phase::Final => self.asked = at,
@@ -317,7 +324,7 @@ impl Facts {
         self.by_node
             .iter()
             .flatten()
-            .filter_map(|one| self.processes.get(*one))
+            .filter_map(|index| self.processes.get(*index))
             .filter(|process| process.is_alive())
     }
 
@@ -349,13 +356,19 @@ impl Facts {
     /// The current roster.
     #[must_use]
     pub fn roster(&self) -> Option<&Roster> {
-        self.records.cluster.as_ref().map(|one| &one.value.roster)
+        self.records
+            .cluster
+            .as_ref()
+            .map(|cluster| &cluster.value.roster)
     }
 
     /// The current holder.
     #[must_use]
     pub fn holder(&self) -> Option<&Identity> {
-        self.records.singleton.as_ref().map(|one| &one.value.holder)
+        self.records
+            .singleton
+            .as_ref()
+            .map(|tenure| &tenure.value.holder)
     }
 
     /// Whether the current holder runs at this node.
@@ -447,7 +460,7 @@ impl Facts {
 
     fn ended(&mut self, at: Time, node: NodeId, identity: &Identity, how: &Ended) {
         let index = self.by_incarnation.get(&identity.incarnation);
-        let Some(process) = index.and_then(|one| self.processes.get_mut(*one)) else {
+        let Some(process) = index.and_then(|index| self.processes.get_mut(*index)) else {
             return;
         };
         process.ended = Some(at);
@@ -504,7 +517,8 @@ impl Facts {
     fn look_at(&mut self, transaction: &Transaction) {
         let operations = transaction.operations.iter();
         self.kinds.clear();
-        self.kinds.extend(operations.map(|one| kind(one.key())));
+        self.kinds
+            .extend(operations.map(|operation| kind(operation.key())));
     }
 
     fn store(&mut self, at: Time, written: &Written<'_>) {

@@ -9,7 +9,7 @@ pub const PHASE: u32 = 1;
 /// A process started, ended, was paused or resumed.
 pub const LIFECYCLE: u32 = 1 << 1;
 /// A process got a heartbeat.
-pub const BEAT: u32 = 1 << 2;
+pub const HEARTBEAT: u32 = 1 << 2;
 /// A process got a message.
 pub const MESSAGE: u32 = 1 << 3;
 /// A process learned that a link changed.
@@ -58,7 +58,7 @@ pub const VIEWS: u32 = 1 << 24;
 pub const BROKEN: u32 = 1 << 25;
 /// Every input of a process.
 pub const INPUTS: u32 =
-    BEAT | MESSAGE | LINK | TIMEOUT | COMMAND | COMMITTED | SNAPSHOT | CHANGED | REPORT;
+    HEARTBEAT | MESSAGE | LINK | TIMEOUT | COMMAND | COMMITTED | SNAPSHOT | CHANGED | REPORT;
 
 /// The kind of an observation.
 #[must_use]
@@ -69,7 +69,7 @@ pub const fn of(observation: &Observation<'_>) -> u32 {
             LIFECYCLE
         }
         Observation::Input { input, .. } => match input {
-            Input::Beat(_) => BEAT,
+            Input::Beat(_) => HEARTBEAT,
             Input::Message { .. } => MESSAGE,
             Input::Link(_) => LINK,
             Input::Timeout => TIMEOUT,
@@ -102,4 +102,4 @@ pub const fn of(observation: &Observation<'_>) -> u32 {
 }
 
 #[doc(hidden)]
-pub use {LIFECYCLE as LIFE, PERFORMED as DEED};
+pub use {HEARTBEAT as BEAT, LIFECYCLE as LIFE, PERFORMED as DEED};

@@ -34,11 +34,11 @@ pub fn judge(at: Time, facts: &Facts) -> Stuck {
     if let Some(why) = excuse(facts).or_else(|| working(facts)) {
         return Stuck::Rightly(why);
     }
-    let Some(calm) = facts.envelope.healed_since() else {
+    let Some(quiet) = facts.envelope.healed_since() else {
         return Stuck::Rightly("a fault is still active".to_owned());
     };
-    let had = at.since(calm.max(facts.asked));
-    let needs = records_bound(facts);
+    let had = at.since(quiet.max(facts.asked));
+    let needs = records_limit(facts);
     if had < needs {
         return Stuck::Rightly(format!(
             "the run had {had:.3?} without faults and may need {needs:.3?}; raise `phases.end`"
@@ -82,7 +82,7 @@ pub fn working(facts: &Facts) -> Option<String> {
 /// Whether no cluster can ever exist, because no server is a seed node (F3). Such a run counts as
 /// converged.
 #[must_use]
-pub fn is_never_founded(facts: &Facts) -> bool {
+pub fn cannot_bootstrap(facts: &Facts) -> bool {
     let mut seeds = facts.seeds.iter();
     facts.records.cluster.is_none() && seeds.all(|(name, seeds)| !seeds.contains(name))
 }
@@ -92,7 +92,7 @@ pub fn is_never_founded(facts: &Facts) -> bool {
 /// This is the longest of three paths: resolving a partition and rejoining, a first bootstrap, or a
 /// new bootstrap by the first live seed node. Two join attempts and slack are added.
 #[must_use]
-pub fn membership_bound(facts: &Facts) -> Duration {
+pub fn membership_limit(facts: &Facts) -> Duration {
     let times = &facts.times;
     let split = times
         .unreachable_after()
@@ -108,12 +108,12 @@ pub fn membership_bound(facts: &Facts) -> Duration {
         .filter_map(|process| turn(&process.name))
         .min();
     let turn = u32::try_from(turn.unwrap_or_default()).unwrap_or(u32::MAX);
-    let found = times
+    let bootstrap = times
         .rebootstrap_after()
         .max(times.seed_node_timeout)
         .saturating_add(times.bootstrap_delay().saturating_mul(turn));
     split
-        .max(found)
+        .max(bootstrap)
         .saturating_add(times.join_retry.saturating_mul(2))
         .saturating_add(SLACK)
 }
@@ -121,30 +121,32 @@ pub fn membership_bound(facts: &Facts) -> Duration {
 /// How long it may take, without faults, until no operation or intent is open and every unfinished
 /// record has a live owner.
 #[must_use]
-pub fn records_bound(facts: &Facts) -> Duration {
+pub fn records_limit(facts: &Facts) -> Duration {
     let times = &facts.times;
     let moving = |state| matches!(state, ContextState::Started | ContextState::Stopping);
     let contexts = &facts.records.contexts;
-    let starts = contexts.values().any(|one| {
-        moving(one.value.state) || one.value.intent.is_some() || one.value.ending.is_some()
+    let starts = contexts.values().any(|context| {
+        moving(context.value.state)
+            || context.value.intent.is_some()
+            || context.value.ending.is_some()
     });
-    let mut bound = membership_bound(facts).saturating_add(SLACK);
+    let mut limit = membership_limit(facts).saturating_add(SLACK);
     if starts || !facts.records.calls.is_empty() {
-        bound = bound
+        limit = limit
             .saturating_add(times.driver_take)
             .saturating_add(times.context_stop.saturating_mul(2));
     }
-    let policies = contexts.values().filter_map(|one| {
-        let policy = one.value.restart_policy()?;
-        let backoff = policy.backoff(one.value.restarts().consecutive.saturating_add(1));
+    let policies = contexts.values().filter_map(|context| {
+        let policy = context.value.restart_policy()?;
+        let backoff = policy.backoff(context.value.restarts().consecutive.saturating_add(1));
         Some(policy.lease() + Lease::MARGIN + backoff)
     });
-    bound = bound.saturating_add(policies.max().unwrap_or_default());
-    bound = bound.saturating_add(cleanup_time(facts.faults.iter()).unwrap_or_default());
+    limit = limit.saturating_add(policies.max().unwrap_or_default());
+    limit = limit.saturating_add(cleanup_time(facts.faults.iter()).unwrap_or_default());
     if unproved(facts) {
-        bound = bound.saturating_add(times.driver_lost_after);
+        limit = limit.saturating_add(times.driver_lost_after);
     }
-    bound
+    limit
 }
 
 /// Whether the holder may have to wait for `driver-lost-after`, because it cannot prove an attempt
@@ -152,12 +154,15 @@ pub fn records_bound(facts: &Facts) -> Duration {
 /// longer recorded (E6, E8).
 fn unproved(facts: &Facts) -> bool {
     let contexts = &facts.records.contexts;
-    if contexts.values().any(|one| one.value.ending.is_some()) {
+    if contexts
+        .values()
+        .any(|context| context.value.ending.is_some())
+    {
         return true;
     }
     let holder = facts
         .holder()
-        .map(|one| facts.name(one))
+        .map(|holder| facts.name(holder))
         .unwrap_or_default();
     let loses_data = |fault: &FaultKind| matches!(fault, FaultKind::DataLost { .. });
     let without_locks = facts.faults.iter().any(loses_data);
@@ -171,6 +176,12 @@ fn unproved(facts: &Facts) -> bool {
         dead && (without_locks || !owner.process.host.ends_with(&holder))
     })
 }
+
+#[doc(hidden)]
+pub use {
+    cannot_bootstrap as is_never_founded, membership_limit as membership_bound,
+    records_limit as records_bound,
+};
 
 #[cfg(test)]
 mod tests {
@@ -259,22 +270,22 @@ mod tests {
     fn the_first_seed_that_lives_has_its_turn() {
         let mut history = History::new(NoPanic, vec![]);
         history.begins(1, 1);
-        let first = membership_bound(&history.facts);
+        let first = membership_limit(&history.facts);
         let mut history = History::new(NoPanic, vec![]);
         history.begins(3, 1);
-        let third = membership_bound(&history.facts);
+        let third = membership_limit(&history.facts);
         assert!(third > first);
         history.facts.seeds.insert("s4".into(), vec!["s3".into()]);
         history.begins(4, 1);
-        let bound = membership_bound(&history.facts);
-        assert_eq!(bound, third, "only a seed node has a turn");
+        let limit = membership_limit(&history.facts);
+        assert_eq!(limit, third, "only a seed node has a turn");
     }
 
     #[test]
     fn an_attempt_that_time_has_ended_had_the_time_of_a_lost_driver() {
         let mut history = History::cluster(NoPanic, vec![]);
         history.creates_context(&server(1, 1), "c");
-        let starting = records_bound(&history.facts);
+        let starting = records_limit(&history.facts);
         let id = ContextId::new("c");
         let layout = layout();
         let mut record = context_record("c", ContextState::Running, None);
@@ -287,6 +298,6 @@ mod tests {
             .put(layout.context(&id), encode(&record), versions.1);
         history.writes(&server(1, 1), &transaction);
         let lost = history.facts.times.driver_lost_after;
-        assert_eq!(records_bound(&history.facts), starting + lost);
+        assert_eq!(records_limit(&history.facts), starting + lost);
     }
 }

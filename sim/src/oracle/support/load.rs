@@ -162,7 +162,7 @@ impl LoadHistory {
 
 /// Whether a fault of the schedule has begun.
 pub(crate) fn has_had_fault(facts: &Facts) -> bool {
-    let mut disruptions = facts.envelope.troubles().iter();
+    let mut disruptions = facts.envelope.disruptions().iter();
     disruptions.any(|disruption| disruption.index.is_some())
 }
 

@@ -44,12 +44,12 @@ pub struct Transition<T> {
 impl<T> Transition<T> {
     /// The content before.
     pub fn was(&self) -> Option<&T> {
-        self.before.as_ref().map(|one| &one.value)
+        self.before.as_ref().map(|stored| &stored.value)
     }
 
     /// The content after.
     pub fn now(&self) -> Option<&T> {
-        self.after.as_ref().map(|one| &one.value)
+        self.after.as_ref().map(|stored| &stored.value)
     }
 }
 
@@ -268,7 +268,11 @@ impl Records {
             Operation::Check { .. } | Operation::CheckAbsent { .. } => false,
         };
         let mut changes = Vec::with_capacity(transaction.operations.len());
-        for operation in transaction.operations.iter().filter(|one| of(one)) {
+        for operation in transaction
+            .operations
+            .iter()
+            .filter(|operation| of(operation))
+        {
             let value = match operation {
                 Operation::Create { value, .. } | Operation::Put { value, .. } => Some(value),
                 _ => None,
@@ -288,11 +292,11 @@ impl Records {
     fn step(&mut self, key: &Key, value: Option<&Content>, mark: Mark) -> Result<Change, Damage> {
         let id = key.name();
         Ok(match kind(key) {
-            Kind::Cluster => Change::Cluster(one(&mut self.cluster, value, mark)?),
-            Kind::Singleton => Change::Singleton(one(&mut self.singleton, value, mark)?),
-            Kind::Pulse => Change::Pulse(one(&mut self.pulse, value, mark)?),
-            Kind::Challenge => Change::Challenge(one(&mut self.challenge, value, mark)?),
-            Kind::Split => Change::Split(one(&mut self.split, value, mark)?),
+            Kind::Cluster => Change::Cluster(replace(&mut self.cluster, value, mark)?),
+            Kind::Singleton => Change::Singleton(replace(&mut self.singleton, value, mark)?),
+            Kind::Pulse => Change::Pulse(replace(&mut self.pulse, value, mark)?),
+            Kind::Challenge => Change::Challenge(replace(&mut self.challenge, value, mark)?),
+            Kind::Split => Change::Split(replace(&mut self.split, value, mark)?),
             Kind::Call => named(&mut self.calls, CallId::new(id), value, mark, Change::Call)?,
             Kind::Settled => {
                 let id = CallId::new(id);
@@ -346,14 +350,14 @@ fn named<K: Ord + Clone, T: Record + PartialEq>(
     change: impl Fn(K, Transition<T>) -> Change,
 ) -> Result<Change, Damage> {
     let mut slot = map.remove(&id);
-    let step = one(&mut slot, value, mark)?;
+    let step = replace(&mut slot, value, mark)?;
     if let Some(held) = slot {
         map.insert(id.clone(), held);
     }
     Ok(change(id, step))
 }
 
-fn one<T: Record + PartialEq>(
+fn replace<T: Record + PartialEq>(
     slot: &mut Option<Rc<StoredRecord<T>>>,
     value: Option<&Content>,
     mark: Mark,
@@ -434,7 +438,7 @@ mod tests {
     fn a_transition_has_the_old_and_the_new_value() {
         let mut records = Records::default();
         let layout = Layout::new(&ClusterId::new("x"));
-        let pulse = |count| {
+        let store_heartbeat = |count| {
             encode(&PulseRecord {
                 epoch: Epoch(1),
                 count,
@@ -442,18 +446,18 @@ mod tests {
             })
         };
         let id = || TransactionId("t".into());
-        let make = Transaction::new(id()).create(layout.pulse(), pulse(0));
+        let make = Transaction::new(id()).create(layout.pulse(), store_heartbeat(0));
         records.commit(&make, Time::from_millis(1), Stamp(1), Incarnation(1));
-        let put = Transaction::new(id()).put_any(layout.pulse(), pulse(1));
+        let put = Transaction::new(id()).put_any(layout.pulse(), store_heartbeat(1));
         let changes = records.commit(&put, Time::from_millis(2), Stamp(2), Incarnation(2));
         let [Change::Pulse(step)] = changes.as_slice() else {
             panic!("one change of `pulse`, not {changes:?}");
         };
-        assert_eq!(step.was().map(|one| one.count), Some(0));
-        assert_eq!(step.now().map(|one| one.count), Some(1));
+        assert_eq!(step.was().map(|record| record.count), Some(0));
+        assert_eq!(step.now().map(|record| record.count), Some(1));
         let after = step.after.as_ref();
-        assert_eq!(after.map(|one| one.version), Some(Version(1)));
-        assert_eq!(after.map(|one| one.since), Some(Time::from_millis(1)));
+        assert_eq!(after.map(|stored| stored.version), Some(Version(1)));
+        assert_eq!(after.map(|stored| stored.since), Some(Time::from_millis(1)));
         let damaged = Transaction::new(id()).put_any(layout.pulse(), "{".into());
         let changes = records.commit(&damaged, Time::from_millis(3), Stamp(3), Incarnation(2));
         assert!(matches!(changes.as_slice(), [Change::Damaged(_, _)]));

@@ -35,17 +35,17 @@ pub(crate) fn time_to_move(facts: &Facts, driver: NodeId, span: Duration) -> Opt
     if facts.mixed || !has_member || !is_spared(driver) || facts.flooding.contains(&driver) {
         return None;
     }
-    let recent = facts.envelope.troubles().iter();
-    let recent = recent.filter(|trouble| {
+    let recent = facts.envelope.disruptions().iter();
+    let recent = recent.filter(|disruption| {
         // What a slow or lossy link has delayed still blocks its connection after the fault's end.
-        let kind = trouble.index.and_then(|index| facts.faults.get(index));
+        let kind = disruption.index.and_then(|index| facts.faults.get(index));
         let lingers = matches!(kind, Some(FaultKind::Link { .. }));
         let within = if lingers { settled } else { span };
-        trouble.until.is_none_or(|end| at.since(end) <= within)
+        disruption.until.is_none_or(|end| at.since(end) <= within)
     });
     let mut total = BACKOFF;
-    for trouble in recent {
-        let is_hit = |node| trouble.hits.contains(&node);
+    for disruption in recent {
+        let is_hit = |node| disruption.hits.contains(&node);
         let servers = facts
             .processes()
             .iter()
@@ -54,14 +54,14 @@ pub(crate) fn time_to_move(facts: &Facts, driver: NodeId, span: Duration) -> Opt
             .map(|process| process.node)
             .filter(|node| is_hit(*node))
             .collect();
-        let each = match trouble.index.and_then(|index| facts.faults.get(index)) {
+        let each = match disruption.index.and_then(|index| facts.faults.get(index)) {
             _ if hit.is_empty() => continue,
-            None if trouble.classes & (DEATH | ORDERLY) != 0 => BACKOFF,
+            None if disruption.classes & (DEATH | ORDERLY) != 0 => BACKOFF,
             None | Some(FaultKind::Cut { .. } | FaultKind::StoreAway { .. }) => {
                 Route::timeout(&facts.times) * 2 + BACKOFF
             }
             // The pauses and deaths that it causes are counted by themselves.
-            Some(_) if trouble.classes & (NET | STORE) == 0 => continue,
+            Some(_) if disruption.classes & (NET | STORE) == 0 => continue,
             Some(_) => return None,
         };
         total += each * u32::try_from(hit.len()).ok()?;

@@ -17,7 +17,10 @@ pub(crate) struct Shape<'a> {
 impl<'a> Shape<'a> {
     /// The shape of the transaction that is being sent or committed.
     pub(crate) fn new(transaction: &'a Transaction, facts: &'a Facts) -> Self {
-        let kinds = transaction.operations.iter().map(|one| kind(one.key()));
+        let kinds = transaction
+            .operations
+            .iter()
+            .map(|operation| kind(operation.key()));
         debug_assert!(
             kinds.eq(facts.kinds.iter().copied()),
             "the facts are of another transaction"
@@ -34,14 +37,15 @@ impl<'a> Shape<'a> {
     }
 
     pub(crate) fn any(&self, kind: Kind, test: impl Fn(&Operation) -> bool) -> bool {
-        self.operations().any(|(of, one)| of == kind && test(one))
+        self.operations()
+            .any(|(of, operation)| of == kind && test(operation))
     }
 
     /// Whether it checks, puts or deletes such a record under a version.
     pub(crate) fn guards(&self, kind: Kind) -> bool {
-        self.any(kind, |one| {
+        self.any(kind, |operation| {
             matches!(
-                one,
+                operation,
                 Operation::Check { .. }
                     | Operation::Put {
                         version: Some(_),
@@ -56,19 +60,25 @@ impl<'a> Shape<'a> {
     }
 
     pub(crate) fn puts(&self, kind: Kind) -> bool {
-        self.any(kind, |one| matches!(one, Operation::Put { .. }))
+        self.any(kind, |operation| matches!(operation, Operation::Put { .. }))
     }
 
     pub(crate) fn creates(&self, kind: Kind) -> bool {
-        self.any(kind, |one| matches!(one, Operation::Create { .. }))
+        self.any(kind, |operation| {
+            matches!(operation, Operation::Create { .. })
+        })
     }
 
     pub(crate) fn deletes(&self, kind: Kind) -> bool {
-        self.any(kind, |one| matches!(one, Operation::Delete { .. }))
+        self.any(kind, |operation| {
+            matches!(operation, Operation::Delete { .. })
+        })
     }
 
     pub(crate) fn checks_absent(&self, kind: Kind) -> bool {
-        self.any(kind, |one| matches!(one, Operation::CheckAbsent { .. }))
+        self.any(kind, |operation| {
+            matches!(operation, Operation::CheckAbsent { .. })
+        })
     }
 
     pub(crate) fn writes(&self, kind: Kind) -> bool {
@@ -77,9 +87,9 @@ impl<'a> Shape<'a> {
 
     /// The first write of a record without a version.
     pub(crate) fn unguarded(&self) -> Option<(Kind, &'a Operation)> {
-        let bare = |(_, one): &(Kind, &Operation)| {
+        let bare = |(_, operation): &(Kind, &Operation)| {
             matches!(
-                one,
+                operation,
                 Operation::Put { version: None, .. } | Operation::Delete { version: None, .. }
             )
         };
@@ -95,11 +105,12 @@ impl<'a> Shape<'a> {
 
     /// The content that it writes to a record of this kind, if readable.
     pub(crate) fn content<T: Record>(&self, kind: Kind) -> Option<T> {
-        self.operations().find_map(|(of, one)| match one {
-            Operation::Create { value, .. } | Operation::Put { value, .. } if of == kind => {
-                value.read().ok()
-            }
-            _ => None,
-        })
+        self.operations()
+            .find_map(|(of, operation)| match operation {
+                Operation::Create { value, .. } | Operation::Put { value, .. } if of == kind => {
+                    value.read().ok()
+                }
+                _ => None,
+            })
     }
 }

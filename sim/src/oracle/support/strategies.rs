@@ -66,7 +66,8 @@ impl Strategies {
             return here.len() >= quorum_size.get();
         }
         if strategy == Strategy::KeepMajority {
-            let lowest = |side: &[&Identity]| side.iter().map(|one| one.address.clone()).min();
+            let lowest =
+                |side: &[&Identity]| side.iter().map(|member| member.address.clone()).min();
             let wins_tie = here.len() == elsewhere.len() && lowest(&here) < lowest(&elsewhere);
             return here.len() > elsewhere.len() || wins_tie;
         }

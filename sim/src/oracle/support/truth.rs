@@ -168,7 +168,7 @@ pub(crate) fn is_degraded(
     from: Time,
     until: Time,
 ) -> bool {
-    facts.envelope.troubles().iter().any(|disruption| {
+    facts.envelope.disruptions().iter().any(|disruption| {
         let Some(kind) = disruption.index.and_then(|index| facts.faults.get(index)) else {
             return false;
         };

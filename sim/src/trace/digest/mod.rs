@@ -28,9 +28,9 @@ pub trait Digest {
 impl<T: Digest> Digest for Option<T> {
     fn digest(&self, hash: &mut Hash64) {
         match self {
-            Some(one) => {
+            Some(value) => {
                 hash.word(1);
-                one.digest(hash);
+                value.digest(hash);
             }
             None => hash.word(0),
         }
@@ -91,7 +91,10 @@ impl Digest for Written<'_> {
 impl Digest for ClusterView {
     fn digest(&self, hash: &mut Hash64) {
         self.identity.digest(hash);
-        self.cluster.as_ref().map(|one| one.as_str()).digest(hash);
+        self.cluster
+            .as_ref()
+            .map(|cluster| cluster.as_str())
+            .digest(hash);
         hash.pair(self.epoch.0, self.generation.0);
         self.holder.digest(hash);
         self.leader.digest(hash);
@@ -235,12 +238,12 @@ fn tag(tag: u64, node: NodeId) -> u64 {
 }
 
 fn bits(flags: &[bool]) -> u64 {
-    flags.iter().fold(0, |all, one| all * 2 + u64::from(*one))
+    flags.iter().fold(0, |all, flag| all * 2 + u64::from(*flag))
 }
 
 fn many<'a, T: Digest + 'a>(hash: &mut Hash64, all: impl ExactSizeIterator<Item = &'a T>) {
     hash.word(all.len() as u64);
-    for one in all {
-        one.digest(hash);
+    for item in all {
+        item.digest(hash);
     }
 }

@@ -210,7 +210,7 @@ impl Digest for JobRecord {
             text.digest(hash);
         }
         let flags = [*sync, *kill, *never_ran, *queued, *rewritten];
-        hash.pair(started.0, ended.map_or(u64::MAX, |one| one.0));
+        hash.pair(started.0, ended.map_or(u64::MAX, |ended| ended.0));
         hash.word(bits(&flags));
         key.as_deref().digest(hash);
         hash.debug(&(class_path, config, state, error, result, rest));

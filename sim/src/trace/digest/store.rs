@@ -18,7 +18,10 @@ impl Digest for Transaction {
                 Operation::Put { value, version, .. } => (4, Some(value), *version),
                 Operation::Delete { version, .. } => (5, None, *version),
             };
-            hash.pair(tag, version.map_or(u64::MAX, |one| u64::from(one.0)));
+            hash.pair(
+                tag,
+                version.map_or(u64::MAX, |version| u64::from(version.0)),
+            );
             operation.key().as_str().digest(hash);
             value.map(|value| &**value).digest(hash);
         }

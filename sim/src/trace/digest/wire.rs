@@ -9,7 +9,7 @@ impl Digest for Beat {
     fn digest(&self, hash: &mut Hash64) {
         self.from.digest(hash);
         hash.pair(self.sequence, self.generation.0);
-        hash.pair(self.epoch.0, self.holder.map_or(0, |one| one.0));
+        hash.pair(self.epoch.0, self.holder.map_or(0, |holder| holder.0));
         many(hash, self.hears.iter());
         hash.pair(self.store_age_ms, u64::from(self.vacant));
     }

@@ -52,15 +52,15 @@ impl fmt::Display for Connection {
 }
 
 /// Whether every pair of servers in this roster exchanges heartbeats.
-pub(super) fn all_beat(roster: &Roster, facts: &Facts) -> bool {
+pub(super) fn all_pairs_monitor(roster: &Roster, facts: &Facts) -> bool {
     roster.listed.len() <= facts.limits.monitored_by.saturating_add(1)
 }
 
 /// The heartbeats that each server has received.
 #[derive(Debug, Default)]
 pub(super) struct Connectivity {
-    heard: BTreeMap<Incarnation, BTreeMap<Incarnation, Heartbeat>>,
-    whole: BTreeMap<Incarnation, Time>,
+    received: BTreeMap<Incarnation, BTreeMap<Incarnation, Heartbeat>>,
+    fully_connected_at: BTreeMap<Incarnation, Time>,
     /// Each server with the peers whose connection to it broke.
     broken: BTreeSet<(Incarnation, Incarnation)>,
 }
@@ -68,8 +68,8 @@ pub(super) struct Connectivity {
 impl Connectivity {
     /// When this server was last connected with all members. `None` if it never was, or if not all
     /// members exchange heartbeats.
-    pub(super) fn whole(&self, one: &Identity) -> Option<Time> {
-        self.whole.get(&one.incarnation).copied()
+    pub(super) fn fully_connected_at(&self, server: &Identity) -> Option<Time> {
+        self.fully_connected_at.get(&server.incarnation).copied()
     }
 
     /// The link from `server` to `other`, as `server` sees it at its time `clock`.
@@ -80,8 +80,8 @@ impl Connectivity {
         clock: Time,
         facts: &Facts,
     ) -> Connection {
-        let heard = self.heard.get(&server.incarnation);
-        let last = heard.and_then(|heard| heard.get(&other.incarnation));
+        let received = self.received.get(&server.incarnation);
+        let last = received.and_then(|received| received.get(&other.incarnation));
         let Some(last) = last.filter(|last| !last.before_admission) else {
             return Connection::Unknown;
         };
@@ -94,13 +94,20 @@ impl Connectivity {
     }
 
     /// Records a received heartbeat.
-    pub(super) fn beat(&mut self, at: Time, node: NodeId, clock: Time, beat: &Beat, facts: &Facts) {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        at: Time,
+        node: NodeId,
+        clock: Time,
+        beat: &Beat,
+        facts: &Facts,
+    ) {
         let (Some(process), Some(roster)) = (facts.at_node(node), facts.roster()) else {
             return;
         };
         let me = &process.identity;
-        let heard = self.heard.entry(me.incarnation).or_default();
-        let taken = Heartbeat {
+        let received = self.received.entry(me.incarnation).or_default();
+        let heartbeat = Heartbeat {
             sequence: beat.sequence,
             clock,
             mutual: beat.hears.contains(me),
@@ -108,7 +115,7 @@ impl Connectivity {
             before_admission: false,
             is_sender_dead: false,
         };
-        match heard.entry(beat.from.incarnation) {
+        match received.entry(beat.from.incarnation) {
             Entry::Occupied(last) if last.get().sequence >= beat.sequence => return,
             Entry::Occupied(mut last) => {
                 let since = if last.get().before_admission {
@@ -116,25 +123,26 @@ impl Connectivity {
                 } else {
                     last.get().apart.unwrap_or(at)
                 };
-                let apart = (!taken.mutual).then_some(since);
-                *last.get_mut() = Heartbeat { apart, ..taken };
+                let apart = (!heartbeat.mutual).then_some(since);
+                *last.get_mut() = Heartbeat { apart, ..heartbeat };
             }
             Entry::Vacant(first) => {
                 // They were never connected.
-                let apart = (!taken.mutual).then_some(Time::ZERO);
-                first.insert(Heartbeat { apart, ..taken });
+                let apart = (!heartbeat.mutual).then_some(Time::ZERO);
+                first.insert(Heartbeat { apart, ..heartbeat });
             }
         }
-        let detection = facts.times.unreachable_after();
-        let connected = |one: &Identity| {
-            let last = heard
-                .get(&one.incarnation)
+        let timeout = facts.times.unreachable_after();
+        let connected = |member: &Identity| {
+            let last = received
+                .get(&member.incarnation)
                 .filter(|last| !last.before_admission && !last.is_sender_dead);
-            one == me || last.is_some_and(|one| one.mutual && clock.since(one.clock) < detection)
+            member == me
+                || last.is_some_and(|last| last.mutual && clock.since(last.clock) < timeout)
         };
-        let would_know = all_beat(roster, facts) && roster.lists(me);
-        if taken.mutual && would_know && roster.listed.iter().all(connected) {
-            self.whole.insert(me.incarnation, at);
+        let would_know = all_pairs_monitor(roster, facts) && roster.lists(me);
+        if heartbeat.mutual && would_know && roster.listed.iter().all(connected) {
+            self.fully_connected_at.insert(me.incarnation, at);
         }
     }
 
@@ -146,7 +154,8 @@ impl Connectivity {
             LinkEvent::Down { peer } => _ = self.broken.insert((server, peer.incarnation)),
             _ => {}
         }
-        let (Some(roster), Some(heard)) = (facts.roster(), self.heard.get_mut(&server)) else {
+        let (Some(roster), Some(received)) = (facts.roster(), self.received.get_mut(&server))
+        else {
             return;
         };
         for member in &roster.listed {
@@ -157,7 +166,7 @@ impl Connectivity {
                 }
                 _ => false,
             };
-            if let Some(last) = heard.get_mut(&member.incarnation) {
+            if let Some(last) = received.get_mut(&member.incarnation) {
                 last.is_sender_dead |= is_dead;
             }
         }
@@ -169,8 +178,8 @@ impl Connectivity {
             return;
         };
         let incarnation = server.identity.incarnation;
-        self.whole.remove(&incarnation);
-        for heartbeat in self.heard.entry(incarnation).or_default().values_mut() {
+        self.fully_connected_at.remove(&incarnation);
+        for heartbeat in self.received.entry(incarnation).or_default().values_mut() {
             heartbeat.before_admission = true;
         }
     }
@@ -181,8 +190,8 @@ impl Connectivity {
         let Some(process) = facts.at_node(node) else {
             return;
         };
-        let heard = self.heard.get_mut(&process.identity.incarnation);
-        if let Some(last) = heard.and_then(|heard| heard.get_mut(&member.incarnation)) {
+        let received = self.received.get_mut(&process.identity.incarnation);
+        if let Some(last) = received.and_then(|received| received.get_mut(&member.incarnation)) {
             let silent = process.clock.since(last.clock);
             let apart = silent.saturating_sub(facts.times.unreachable_after());
             last.mutual = false;

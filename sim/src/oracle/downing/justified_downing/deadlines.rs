@@ -17,7 +17,7 @@ use std::time::Duration;
 const SLACK: Duration = Duration::from_secs(5);
 
 /// The longest that resolving a clean partition may take, from its start.
-fn bound(facts: &Facts) -> Duration {
+fn resolution_limit(facts: &Facts) -> Duration {
     let times = &facts.times;
     times
         .unreachable_after()
@@ -27,32 +27,32 @@ fn bound(facts: &Facts) -> Duration {
         .saturating_add(SLACK)
 }
 
-pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> CheckResult {
+pub(super) fn check_dead_removed(at: Time, facts: &Facts) -> CheckResult {
     let Some(roster) = facts.roster() else {
         return Ok(());
     };
-    for one in &roster.listed {
-        let Some(process) = facts.process(one.incarnation) else {
+    for member in &roster.listed {
+        let Some(process) = facts.process(member.incarnation) else {
             continue;
         };
         let Some(died) = process.ended else {
             continue;
         };
         // Any other disruption restarts the decision.
-        let others = facts.envelope.troubles().iter();
-        let others = others.filter(|trouble| trouble.hits != [process.node]);
-        let mut ends = others.map(|trouble| trouble.until.map(|until| until.after(SLACK)));
+        let others = facts.envelope.disruptions().iter();
+        let others = others.filter(|disruption| disruption.hits != [process.node]);
+        let mut ends = others.map(|disruption| disruption.until.map(|until| until.after(SLACK)));
         let last = ends.try_fold(died, |last, end| Some(last.max(end?)));
-        let alone = last.is_some_and(|last| at.since(last) > bound(facts));
-        let someone = roster.listed.iter().any(|one| {
-            let other = facts.process(one.incarnation);
+        let is_overdue = last.is_some_and(|last| at.since(last) > resolution_limit(facts));
+        let has_survivor = roster.listed.iter().any(|member| {
+            let other = facts.process(member.incarnation);
             other.is_some_and(|other| other.is_alive() && other.began < died)
         });
         ensure_unless!(
-            facts.mixed || !someone || last.is_none_or(|last| last > at),
+            facts.mixed || !has_survivor || last.is_none_or(|last| last > at),
             NAME,
             at,
-            !alone,
+            !is_overdue,
             "the dead stay",
             "{} died {:.3?} ago and is still a member of generation {}",
             process.name,
@@ -63,33 +63,41 @@ pub(super) fn dead_are_taken_off(at: Time, facts: &Facts) -> CheckResult {
     Ok(())
 }
 
-pub(super) fn cuts_are_decided(at: Time, facts: &Facts) -> CheckResult {
+pub(super) fn check_partitions_resolved(at: Time, facts: &Facts) -> CheckResult {
     let Some(roster) = facts.roster() else {
         return Ok(());
     };
-    let bound = bound(facts);
-    let troubles = facts.envelope.troubles();
-    let active = || troubles.iter().filter(|trouble| trouble.until.is_none());
-    let overdue = active().find_map(|cut| {
-        let index = cut.index.filter(|_| at.since(cut.from) > bound)?;
+    let resolution_limit = resolution_limit(facts);
+    let disruptions = facts.envelope.disruptions();
+    let active = || {
+        disruptions
+            .iter()
+            .filter(|disruption| disruption.until.is_none())
+    };
+    let overdue = active().find_map(|partition| {
+        let index = partition
+            .index
+            .filter(|_| at.since(partition.from) > resolution_limit)?;
         match facts.faults.get(index)? {
-            FaultKind::Cut { topology, .. } => Some((cut, index, topology)),
+            FaultKind::Cut { topology, .. } => Some((partition, index, topology)),
             _ => None,
         }
     });
-    let Some((cut, index, topology)) = overdue else {
+    let Some((partition, index, topology)) = overdue else {
         return Ok(());
     };
-    let before = |one: &Disruption| {
-        one.index.is_none_or(|other| other == index)
-            || one.until.is_some_and(|until| until.after(bound) < cut.from)
+    let before = |disruption: &Disruption| {
+        disruption.index.is_none_or(|other| other == index)
+            || disruption
+                .until
+                .is_some_and(|until| until.after(resolution_limit) < partition.from)
     };
-    let is_only_fault = active().count() == 1 && troubles.iter().all(before);
-    if facts.mixed || cut.classes != envelope::NET || !is_only_fault {
+    let is_only_fault = active().count() == 1 && disruptions.iter().all(before);
+    if facts.mixed || partition.classes != envelope::NET || !is_only_fault {
         excused!(NAME, "undecided");
         return Ok(());
     }
-    let sides = sides(topology, &cut.hits, roster, facts);
+    let sides = sides(topology, &partition.hits, roster, facts);
     let here = sides.iter().filter(|side| !side.is_empty());
     ensure_unless!(
         sides.is_empty(),
@@ -99,7 +107,7 @@ pub(super) fn cuts_are_decided(at: Time, facts: &Facts) -> CheckResult {
         "undecided",
         "the partition (fault {index}) has lasted {:.3?}, and generation {} still has members on \
          both sides: {}",
-        at.since(cut.from),
+        at.since(partition.from),
         roster.generation,
         sides.iter().map(list).collect::<Vec<_>>().join(" | ")
     );
@@ -108,7 +116,7 @@ pub(super) fn cuts_are_decided(at: Time, facts: &Facts) -> CheckResult {
 
 /// The members on each side of a clean partition; empty if the sides are unknown.
 fn sides(topology: &Topology, hits: &[NodeId], roster: &Roster, facts: &Facts) -> Vec<Vec<String>> {
-    let names = || roster.listed.iter().map(|one| facts.name(one));
+    let names = || roster.listed.iter().map(|member| facts.name(member));
     let hit = |name: &String| {
         let of_name = |node: &NodeId| {
             let process = facts.last_at_node(*node);
@@ -118,8 +126,8 @@ fn sides(topology: &Topology, hits: &[NodeId], roster: &Roster, facts: &Facts) -
     };
     match topology {
         Topology::Isolate(targets) if targets.len() == 1 => {
-            let (alone, others) = names().partition(hit);
-            vec![alone, others]
+            let (is_overdue, others) = names().partition(hit);
+            vec![is_overdue, others]
         }
         Topology::Sides(sides) => {
             let on = |side: &Vec<Target>| {

@@ -33,23 +33,23 @@ impl MemberSince {
         if let Change::Cluster(step) = change
             && let Some(new) = step.now()
         {
-            for one in &new.roster.listed {
-                self.0.entry(one.incarnation).or_insert(at);
+            for member in &new.roster.listed {
+                self.0.entry(member.incarnation).or_insert(at);
             }
         }
     }
 
     /// Checks that no healthy member is downed by a healthy server.
-    pub(super) fn needless(
+    pub(super) fn check_healthy_kept(
         &self,
         at: Time,
         by: &Identity,
-        out: &[&Identity],
+        downed: &[&Identity],
         facts: &Facts,
     ) -> CheckResult {
         let span = span(facts);
-        let is_old = |one: Incarnation| {
-            let since = self.0.get(&one);
+        let is_old = |incarnation: Incarnation| {
+            let since = self.0.get(&incarnation);
             since.is_some_and(|since| at.since(*since) > span)
         };
         let writer = facts.process(by.incarnation);
@@ -59,14 +59,15 @@ impl MemberSince {
         };
         let classes = envelope::NET | envelope::STOPPED | envelope::CLOCK;
         let spared = |node| facts.envelope.spared(at, span, classes, node);
-        let woke = just_woke(at, span, writer.node, facts);
-        for one in out {
-            let Some(process) = facts.process(one.incarnation) else {
+        let has_resumed = just_resumed(at, span, writer.node, facts);
+        for member in downed {
+            let Some(process) = facts.process(member.incarnation) else {
                 continue;
             };
-            let well = process.is_alive() && is_old(one.incarnation) && spared(process.node);
+            let is_healthy =
+                process.is_alive() && is_old(member.incarnation) && spared(process.node);
             ensure_unless!(
-                process.is_alive() && !(well && spared(writer.node)),
+                process.is_alive() && !(is_healthy && spared(writer.node)),
                 NAME,
                 at,
                 !process.is_alive(),
@@ -76,7 +77,7 @@ impl MemberSince {
                 process.name
             );
             ensure_unless!(
-                process.is_alive() && !(well && woke),
+                process.is_alive() && !(is_healthy && has_resumed),
                 NAME,
                 at,
                 !process.is_alive(),
@@ -92,8 +93,8 @@ impl MemberSince {
 
 /// How long two servers must be free of faults to be connected for certain.
 fn span(facts: &Facts) -> Duration {
-    let all_beat = facts.seeds.len() <= facts.limits.monitored_by.saturating_add(1);
-    let soon = all_beat && !facts.mixed && !facts.backs_up;
+    let all_pairs_monitor = facts.seeds.len() <= facts.limits.monitored_by.saturating_add(1);
+    let soon = all_pairs_monitor && !facts.mixed && !facts.backs_up;
     facts
         .times
         .stable_after
@@ -103,14 +104,16 @@ fn span(facts: &Facts) -> Duration {
 
 /// Whether a process resumed from a pause less than `unreachable-after` ago, and had no other fault
 /// or earlier pause.
-fn just_woke(at: Time, span: Duration, node: NodeId, facts: &Facts) -> bool {
+fn just_resumed(at: Time, span: Duration, node: NodeId, facts: &Facts) -> bool {
     let short = percent(facts.times.unreachable_after(), 95);
     let others = envelope::NET | envelope::CLOCK;
-    let within = |one: &Disruption, span| one.until.is_none_or(|until| until.after(span) >= at);
-    let earlier = facts.envelope.troubles().iter().any(|one| {
-        let hits = one.hits.is_empty() || one.hits.contains(&node);
-        let stops = one.classes & envelope::STOPPED != 0;
-        hits && stops && within(one, span) && !within(one, short)
+    let within = |disruption: &Disruption, span| {
+        disruption.until.is_none_or(|until| until.after(span) >= at)
+    };
+    let earlier = facts.envelope.disruptions().iter().any(|disruption| {
+        let hits = disruption.hits.is_empty() || disruption.hits.contains(&node);
+        let stops = disruption.classes & envelope::STOPPED != 0;
+        hits && stops && within(disruption, span) && !within(disruption, short)
     });
     !facts.mixed
         && !earlier

@@ -25,8 +25,8 @@ use crate::oracle::support::shape::Shape;
 use crate::oracle::support::{envelope, kinds};
 use crate::oracle::{CheckResult, Oracle, Violation};
 use crate::trace::observation::{NodeId, Observation};
-use connectivity::{Connection, Connectivity, all_beat};
-use deadlines::{cuts_are_decided, dead_are_taken_off};
+use connectivity::{Connection, Connectivity, all_pairs_monitor};
+use deadlines::{check_dead_removed, check_partitions_resolved};
 use doyen_core::identity::{Identity, Incarnation};
 use doyen_core::input::Input;
 use doyen_core::output::{ClusterEvent, Output};
@@ -44,25 +44,25 @@ pub(super) const NAME: &str = "justified_downing";
 pub(super) const BACKLOG: Duration = Duration::from_secs(30);
 
 /// A running server notices a reported disconnect within this time.
-const SEEN: Duration = Duration::from_millis(100);
+const NOTICED_WITHIN: Duration = Duration::from_millis(100);
 
 /// The oracle `justified_downing`.
 #[derive(Debug, Default)]
 pub(crate) struct JustifiedDowning {
     /// Each server's latest acknowledged announcement.
-    told: BTreeMap<Incarnation, (Generation, Time)>,
+    announcements: BTreeMap<Incarnation, (Generation, Time)>,
     /// The one at which its wait starts: an answer to another side does not restart that (R9).
     waits_from: BTreeMap<Incarnation, (Generation, Time)>,
     /// The version of `split` that each server read last.
     read: BTreeMap<Incarnation, Version>,
     /// When each server last read a new announcement of another side, which waives its wait (R4).
-    hurried: BTreeMap<Incarnation, (Generation, Time)>,
+    waived: BTreeMap<Incarnation, (Generation, Time)>,
     connectivity: Connectivity,
-    listed: MemberSince,
+    members_since: MemberSince,
     /// When the last roster in which some pairs exchanged no heartbeats was replaced.
-    crowded: Option<Time>,
+    partial_monitoring_ended: Option<Time>,
     /// Violations in rosters that were sent but are not committed yet.
-    doubtful: BTreeMap<TransactionId, Violation>,
+    uncommitted: BTreeMap<TransactionId, Violation>,
 }
 
 impl Oracle for JustifiedDowning {
@@ -71,8 +71,8 @@ impl Oracle for JustifiedDowning {
     }
 
     fn listens(&self) -> u32 {
-        let told = kinds::BEAT | kinds::LINK | kinds::SNAPSHOT;
-        told | kinds::STORE | kinds::COMMIT | kinds::VIEWS | kinds::EVENT
+        let inputs = kinds::HEARTBEAT | kinds::LINK | kinds::SNAPSHOT;
+        inputs | kinds::STORE | kinds::COMMIT | kinds::VIEWS | kinds::EVENT
     }
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
@@ -93,34 +93,36 @@ impl Oracle for JustifiedDowning {
                 output: Output::Commit { transaction, .. },
             } => {
                 if let Some(process) = facts.at_node(*node)
-                    && let Err(wrong) = self.sends(at, process, transaction, facts)
+                    && let Err(violation) = self.check_transaction(at, process, transaction, facts)
                 {
-                    self.doubtful.insert(transaction.id.clone(), wrong);
+                    self.uncommitted.insert(transaction.id.clone(), violation);
                 }
             }
             Observation::Store(written) => {
-                let wrong = self.doubtful.remove(&written.transaction.id);
+                let violation = self.uncommitted.remove(&written.transaction.id);
                 for change in &facts.changes {
-                    self.listed.note(at, change);
+                    self.members_since.note(at, change);
                     if let Change::Cluster(step) = change
-                        && step.was().is_some_and(|old| !all_beat(&old.roster, facts))
+                        && step
+                            .was()
+                            .is_some_and(|old| !all_pairs_monitor(&old.roster, facts))
                     {
-                        self.crowded = Some(at);
+                        self.partial_monitoring_ended = Some(at);
                     }
                     if let Change::Split(step) = change
-                        && let Some(split) = step.now().filter(|one| one.writer.is_some())
+                        && let Some(split) = step.now().filter(|split| split.writer.is_some())
                         && written.told
                     {
                         self.announced(written.by.incarnation, split.generation, at);
                     }
                 }
-                if let Some(wrong) = wrong.filter(|_| !facts.changes.is_empty()) {
-                    return Err(Violation { at, ..wrong });
+                if let Some(violation) = violation.filter(|_| !facts.changes.is_empty()) {
+                    return Err(Violation { at, ..violation });
                 }
             }
             Observation::Views { .. } => {
-                dead_are_taken_off(at, facts)?;
-                cuts_are_decided(at, facts)?;
+                check_dead_removed(at, facts)?;
+                check_partitions_resolved(at, facts)?;
             }
             _ => {}
         }
@@ -134,7 +136,9 @@ impl JustifiedDowning {
             return;
         };
         match input {
-            Input::Beat(beat) => self.connectivity.beat(at, node, clock, beat, facts),
+            Input::Beat(heartbeat) => self
+                .connectivity
+                .on_heartbeat(at, node, clock, heartbeat, facts),
             Input::Link(event) => {
                 self.connectivity
                     .link(process.identity.incarnation, event, facts);
@@ -148,7 +152,7 @@ impl JustifiedDowning {
     }
 
     fn announced(&mut self, by: Incarnation, generation: Generation, at: Time) {
-        let last = self.told.insert(by, (generation, at));
+        let last = self.announcements.insert(by, (generation, at));
         let is_repeated = last.is_some_and(|(of, _)| of == generation);
         if !(is_repeated && self.has_read_announcement(by, generation)) {
             self.waits_from.insert(by, (generation, at));
@@ -156,7 +160,7 @@ impl JustifiedDowning {
     }
 
     fn has_read_announcement(&self, by: Incarnation, generation: Generation) -> bool {
-        self.hurried
+        self.waived
             .get(&by)
             .is_some_and(|(of, _)| *of == generation)
     }
@@ -171,14 +175,14 @@ impl JustifiedDowning {
             return;
         }
         let split: Option<SplitRecord> = stored.value.read().ok();
-        let by_other = |one: &SplitRecord| one.writer.as_ref().is_some_and(|other| other != by);
+        let by_other = |split: &SplitRecord| split.writer.as_ref().is_some_and(|other| other != by);
         if let Some(split) = split.filter(by_other) {
-            self.hurried.insert(by.incarnation, (split.generation, at));
+            self.waived.insert(by.incarnation, (split.generation, at));
         }
     }
 
     /// Checks a transaction as it is sent. The result counts only if it commits.
-    fn sends(
+    fn check_transaction(
         &self,
         at: Time,
         process: &Process,
@@ -196,18 +200,18 @@ impl JustifiedDowning {
                 && let Ok(split) = value.read::<SplitRecord>()
                 && !self.has_read_announcement(process.identity.incarnation, split.generation)
             {
-                announces(at, process, &split, old, facts)?;
+                check_announcement(at, process, &split, old, facts)?;
             }
             if kind == Kind::Cluster
                 && let Ok(new) = value.read::<ClusterRecord>()
             {
-                self.decides(at, &process.identity, old, &new.roster, facts)?;
+                self.check_decision(at, &process.identity, old, &new.roster, facts)?;
             }
         }
         Ok(())
     }
 
-    fn decides(
+    fn check_decision(
         &self,
         at: Time,
         by: &Identity,
@@ -215,10 +219,10 @@ impl JustifiedDowning {
         new: &Roster,
         facts: &Facts,
     ) -> CheckResult {
-        let adds = new.listed.iter().any(|one| !old.lists(one));
-        let goes = |one: &&Identity| !new.lists(one) && !facts.leaves(one.incarnation);
-        let out: Vec<&Identity> = old.listed.iter().filter(goes).collect();
-        if adds || out.is_empty() {
+        let adds = new.listed.iter().any(|member| !old.lists(member));
+        let goes = |member: &&Identity| !new.lists(member) && !facts.leaves(member.incarnation);
+        let downed: Vec<&Identity> = old.listed.iter().filter(goes).collect();
+        if adds || downed.is_empty() {
             return Ok(());
         }
         let name = facts.name(by);
@@ -236,8 +240,8 @@ impl JustifiedDowning {
             let known = known.filter(|(generation, _)| *generation == old.generation);
             known.map(|(_, at)| *at)
         };
-        let announced = current(self.told.get(&by.incarnation));
-        let hurried = current(self.hurried.get(&by.incarnation));
+        let announced = current(self.announcements.get(&by.incarnation));
+        let waived = current(self.waived.get(&by.incarnation));
         ensure_unless!(
             !facts.prefer_alike,
             NAME,
@@ -246,23 +250,23 @@ impl JustifiedDowning {
             "not announced",
             "{name} downed {} without announcing it, though its side ({}) is not the preferred \
              one of generation {}",
-            list(&out),
+            list(&downed),
             list(&kept),
             old.generation
         );
         if facts.true_times() {
             let first = current(self.waits_from.get(&by.incarnation));
             if let Some(first) = first.filter(|_| !preferred) {
-                after_announcement(at, &name, first, facts)?;
+                check_downing_delay(at, &name, first, facts)?;
             }
-            hasty(at, &name, &out, hurried, facts)?;
-            if let Some(whole) = self.connectivity.whole(by) {
+            check_stable_after(at, &name, &downed, waived, facts)?;
+            if let Some(fully_connected_at) = self.connectivity.fully_connected_at(by) {
                 // After announcing, a server waits only for `downing-delay` and then decides again.
-                let waits = hurried.is_none() && announced.is_none();
+                let waits = waived.is_none() && announced.is_none();
                 let announced = announced.filter(|_| !preferred);
-                after_whole(at, &name, whole, announced, hurried, facts)?;
-                if all_beat(old, facts) {
-                    self.one_by_one(at, by, &out, waits, new, facts)?;
+                check_since_connected(at, &name, fully_connected_at, announced, waived, facts)?;
+                if all_pairs_monitor(old, facts) {
+                    self.check_each_member(at, by, &downed, waits, new, facts)?;
                 } else {
                     excused!(NAME, "not apart", "kept apart");
                 }
@@ -272,17 +276,18 @@ impl JustifiedDowning {
         } else {
             excused!(NAME, "witness", "hasty", "void", "not apart", "kept apart");
         }
-        self.listed.needless(at, by, &out, facts)
+        self.members_since
+            .check_healthy_kept(at, by, &downed, facts)
     }
 }
 
 impl JustifiedDowning {
     /// R3, R4: each downed member was disconnected for long enough, and each kept one is connected.
-    fn one_by_one(
+    fn check_each_member(
         &self,
         at: Time,
         by: &Identity,
-        out: &[&Identity],
+        downed: &[&Identity],
         waits: bool,
         new: &Roster,
         facts: &Facts,
@@ -293,13 +298,15 @@ impl JustifiedDowning {
         let stable = percent(facts.times.stable_after, 98);
         // Gossip may report a member that it does not monitor sooner than silence would (R3).
         let counted = stable.saturating_add(facts.times.unreachable_after());
-        let was_crowded = self.crowded.is_some_and(|until| at.since(until) <= counted);
-        for one in out {
-            let apart = self.connectivity.apart(by, one, writer.clock, facts);
+        let was_partial = self
+            .partial_monitoring_ended
+            .is_some_and(|until| at.since(until) <= counted);
+        for member in downed {
+            let apart = self.connectivity.apart(by, member, writer.clock, facts);
             let is_excused = match apart {
                 Connection::Unknown => true,
                 Connection::Connected => false,
-                Connection::Lost(_) => was_crowded,
+                Connection::Lost(_) => was_partial,
             };
             ensure_unless!(
                 is_excused,
@@ -307,24 +314,24 @@ impl JustifiedDowning {
                 at,
                 matches!(apart, Connection::Lost(span) if span >= stable || !waits),
                 "not apart",
-                "{} downed {one} before stable-after: the two were {apart}",
+                "{} downed {member} before stable-after: the two were {apart}",
                 writer.name
             );
         }
         let span = facts.times.unreachable_after().saturating_mul(2);
         let classes = envelope::STOPPED | envelope::CLOCK;
         let was_disturbed = !facts.envelope.spared(at, span, classes, writer.node);
-        for one in new.listed.iter().filter(|one| *one != by) {
-            let apart = self.connectivity.apart(by, one, writer.clock, facts);
+        for member in new.listed.iter().filter(|member| *member != by) {
+            let apart = self.connectivity.apart(by, member, writer.clock, facts);
             ensure_unless!(
                 was_disturbed || matches!(apart, Connection::Unknown),
                 NAME,
                 at,
-                !matches!(apart, Connection::Lost(span) if span > SEEN),
+                !matches!(apart, Connection::Lost(span) if span > NOTICED_WITHIN),
                 "kept apart",
-                "{} downed {} but kept {one}, though the two were {apart}",
+                "{} downed {} but kept {member}, though the two were {apart}",
                 writer.name,
-                list(out)
+                list(downed)
             );
         }
         Ok(())
@@ -332,7 +339,7 @@ impl JustifiedDowning {
 }
 
 /// A side that is not preferred acts no sooner than `downing-delay` after its announcement.
-fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> CheckResult {
+fn check_downing_delay(at: Time, name: &str, first: Time, facts: &Facts) -> CheckResult {
     let wait = percent(facts.times.downing_delay(), 98);
     ensure!(
         NAME,
@@ -347,68 +354,68 @@ fn after_announcement(at: Time, name: &str, first: Time, facts: &Facts) -> Check
 }
 
 /// No member is downed sooner than `stable-after` after its death or the first disruption.
-fn hasty(
+fn check_stable_after(
     at: Time,
     name: &str,
-    out: &[&Identity],
-    hurried: Option<Time>,
+    downed: &[&Identity],
+    waived: Option<Time>,
     facts: &Facts,
 ) -> CheckResult {
     let stable = percent(facts.times.stable_after, 98);
     let gap = facts.times.unreachable_after().saturating_add(BACKLOG);
-    let trouble = facts.envelope.troubled_since(at, gap);
-    let since = |one: &Identity| {
+    let first_fault = facts.envelope.disrupted_since(at, gap);
+    let since = |member: &Identity| {
         let died = facts
-            .process(one.incarnation)
+            .process(member.incarnation)
             .and_then(|process| process.ended);
-        died.into_iter().chain(trouble).min()
+        died.into_iter().chain(first_fault).min()
     };
-    let quick = |one: &&&Identity| since(one).is_none_or(|since| at.since(since) < stable);
-    let hasty = out.iter().find(quick);
+    let quick = |member: &&&Identity| since(member).is_none_or(|since| at.since(since) < stable);
+    let too_early = downed.iter().find(quick);
     ensure!(
         NAME,
         at,
-        hurried.is_some() || hasty.is_none(),
+        waived.is_some() || too_early.is_none(),
         "hasty",
         "{name} downed {} before stable-after; the first fault started {}",
-        or_none(hasty),
-        ago(trouble.map(|since| at.since(since)))
+        or_none(too_early),
+        ago(first_fault.map(|since| at.since(since)))
     );
     Ok(())
 }
 
 /// The wait, or the announcement, started after the server was last connected with all members.
-fn after_whole(
+fn check_since_connected(
     at: Time,
     name: &str,
-    whole: Time,
+    fully_connected_at: Time,
     announced: Option<Time>,
-    hurried: Option<Time>,
+    waived: Option<Time>,
     facts: &Facts,
 ) -> CheckResult {
     let stable = percent(facts.times.stable_after, 98);
     ensure!(
         NAME,
         at,
-        announced.is_none_or(|announced| announced >= whole),
+        announced.is_none_or(|announced| announced >= fully_connected_at),
         "void",
         "{name} acted on its announcement of {}, though it was connected with all members \
-         afterwards, at {whole}",
+         afterwards, at {fully_connected_at}",
         or_none(announced)
     );
     ensure!(
         NAME,
         at,
-        hurried.is_some_and(|hurried| hurried >= whole)
-            || announced.unwrap_or(at).since(whole) >= stable,
+        waived.is_some_and(|waived| waived >= fully_connected_at)
+            || announced.unwrap_or(at).since(fully_connected_at) >= stable,
         "hasty",
-        "{name} downed members before stable-after: it was connected with all of them at {whole}"
+        "{name} downed members before stable-after: it was connected with all of them at {fully_connected_at}"
     );
     Ok(())
 }
 
 /// The preferred side is never the first to announce itself (R4).
-fn announces(
+fn check_announcement(
     at: Time,
     process: &Process,
     split: &SplitRecord,

@@ -68,7 +68,13 @@ fn only_a_slow_link_may_have_a_long_backlog() {
         history.wait(10_000).fault(0, true, &[3]).wait(26_000);
         history.rosters(&server(2, 1), 4, both());
         let expected = (!good).then(|| "justified_downing/needless".to_owned());
-        assert_eq!(history.verdict().err().map(|one| one.fingerprint), expected);
+        assert_eq!(
+            history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint),
+            expected
+        );
     }
 }
 
@@ -142,9 +148,9 @@ fn an_announcement_that_was_read_late_spares_the_wait_all_the_same() {
     let mut history = cluster();
     history.reads(2).fault(0, true, &[1, 2, 3]).wait(20_000);
     history.announces(&server(1, 1)).wait(6_000);
-    all_beat(&mut history, &[1, 3]);
+    receive_heartbeats(&mut history, &[1, 3]);
     history.wait(6_000).reads(2);
-    all_beat(&mut history, &[3]);
+    receive_heartbeats(&mut history, &[3]);
     history.rosters(&server(2, 1), 4, both());
     assert_eq!(history.verdict(), Ok(()));
 }
@@ -152,19 +158,19 @@ fn an_announcement_that_was_read_late_spares_the_wait_all_the_same() {
 #[test]
 fn a_side_is_made_of_those_that_its_writer_is_connected_with() {
     // All were connected once. The second server downs the first and keeps the third.
-    for (beats, rule) in [
+    for (senders, rule) in [
         (&[3][..], None),
         (&[][..], Some("justified_downing/kept apart")),
         (&[1][..], Some("justified_downing/not apart")),
     ] {
         let mut history = cluster();
-        all_beat(&mut history, &[1, 3]);
+        receive_heartbeats(&mut history, &[1, 3]);
         history.fault(0, true, &[1, 2, 3]).wait(26_000);
-        all_beat(&mut history, beats);
+        receive_heartbeats(&mut history, senders);
         history.input(2, &Input::Timeout);
         history.rosters(&server(2, 1), 4, both());
         let found = history.verdict().err().map(|found| found.fingerprint);
-        assert_eq!(found.as_deref(), rule, "{beats:?}");
+        assert_eq!(found.as_deref(), rule, "{senders:?}");
     }
 }
 
@@ -175,9 +181,9 @@ fn a_member_marked_unreachable_late_was_disconnected_since_its_silence() {
     for (silent, good) in [(26_000, true), (6_000, false)] {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]).wait(26_000 - silent);
-        all_beat(&mut history, &[1, 3]);
+        receive_heartbeats(&mut history, &[1, 3]);
         history.wait(silent);
-        all_beat(&mut history, &[3]);
+        receive_heartbeats(&mut history, &[3]);
         let member = server(1, 1);
         history.event(2, ClusterEvent::Unreachable { member });
         history.rosters(&server(2, 1), 4, both());
@@ -219,20 +225,20 @@ fn an_unresolved_partition_and_a_dead_member_that_stays_are_violations() {
 }
 
 /// The second server receives a heartbeat from each of these.
-fn all_beat(history: &mut History, from: &[u16]) {
+fn receive_heartbeats(history: &mut History, from: &[u16]) {
     let sequence = history.now().as_millis();
     for number in from {
-        let beat = Beat {
+        let heartbeat = Beat {
             from: server(*number, 1),
             sequence,
             generation: Generation(3),
             epoch: Epoch(1),
             holder: None,
-            hears: Arc::new((1..=3).map(|one| server(one, 1)).collect()),
+            hears: Arc::new((1..=3).map(|number| server(number, 1)).collect()),
             store_age_ms: 0,
             vacant: false,
         };
-        history.input(2, &Input::Beat(beat));
+        history.input(2, &Input::Beat(heartbeat));
     }
 }
 
@@ -242,11 +248,17 @@ fn the_time_of_a_decision_counts_from_when_its_writer_was_last_connected_with_al
     for (last, good) in [(&[1, 3][..], false), (&[3][..], true)] {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]).wait(20_000);
-        all_beat(&mut history, last);
+        receive_heartbeats(&mut history, last);
         history.wait(6_000);
         history.rosters(&server(2, 1), 4, both());
         let expected = (!good).then(|| "justified_downing/hasty".to_owned());
-        assert_eq!(history.verdict().err().map(|one| one.fingerprint), expected);
+        assert_eq!(
+            history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint),
+            expected
+        );
     }
 }
 
@@ -256,11 +268,17 @@ fn an_announcement_is_void_when_its_writer_was_connected_with_all_since() {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]).wait(26_000);
         history.announces(&server(2, 1)).wait(1_000);
-        all_beat(&mut history, last);
+        receive_heartbeats(&mut history, last);
         history.wait(2_000);
         history.rosters(&server(2, 1), 4, vec![server(2, 1)]);
         let expected = (!good).then(|| "justified_downing/void".to_owned());
-        assert_eq!(history.verdict().err().map(|one| one.fingerprint), expected);
+        assert_eq!(
+            history
+                .verdict()
+                .err()
+                .map(|violation| violation.fingerprint),
+            expected
+        );
     }
 }
 
@@ -303,13 +321,13 @@ fn heartbeats_count_only_from_when_the_server_knows_that_it_is_a_member() {
     for (was_joining, expected) in [(true, None), (false, Some("justified_downing/hasty"))] {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]);
-        all_beat(&mut history, &[1, 3]);
+        receive_heartbeats(&mut history, &[1, 3]);
         if was_joining {
             let generation = Generation(3);
             history.event(2, ClusterEvent::Listed { generation });
         }
-        all_beat(history.wait(3_000), &[3]);
-        all_beat(history.wait(18_000), &[3]);
+        receive_heartbeats(history.wait(3_000), &[3]);
+        receive_heartbeats(history.wait(18_000), &[3]);
         history.rosters(&server(2, 1), 4, both());
         let found = history.verdict().err().map(|found| found.fingerprint);
         assert_eq!(found.as_deref(), expected, "{was_joining}");

@@ -101,19 +101,19 @@ impl LastingService {
             .filter(|server| runs(server, facts))
             .collect();
         let nodes: Vec<_> = running.iter().map(|server| server.node).collect();
-        let mut able = running.clone();
-        able.retain(|server| !truth.has(Failure::Store(server.node), at));
-        if able.is_empty() || running.iter().any(|server| server.leaves) {
+        let mut with_store = running.clone();
+        with_store.retain(|server| !truth.has(Failure::Store(server.node), at));
+        if with_store.is_empty() || running.iter().any(|server| server.leaves) {
             return Ok(());
         }
         let steady = SteadyPeriod::of(&nodes, facts);
-        let limit = self.limit(&steady, &nodes, &able, facts);
+        let limit = self.limit(&steady, &nodes, &with_store, facts);
         if at.since(steady.since) < limit {
             return Ok(());
         }
         let degraded =
             |node: &NodeId| is_degraded(facts, *node, NET | CLOCK | STORE, at.before(limit), at);
-        let has_seed = able.iter().any(|server| turn(server, facts).is_ok());
+        let has_seed = with_store.iter().any(|server| turn(server, facts).is_ok());
         if steady.is_recovering
             || truth.store_queues
             || nodes.iter().any(degraded)
@@ -128,13 +128,13 @@ impl LastingService {
         ensure!(
             NAME,
             at,
-            is_ready && able.iter().any(holds),
+            is_ready && with_store.iter().any(holds),
             "no singleton",
             "no member serves as the singleton, though the faults have not changed since {} and the store is available to {}",
             steady.since,
-            list(able.iter().map(|server| &server.name))
+            list(with_store.iter().map(|server| &server.name))
         );
-        check_members(&able, steady.since, facts)
+        check_members(&with_store, steady.since, facts)
     }
 
     /// How long the servers that have the store may take.
@@ -142,7 +142,7 @@ impl LastingService {
         &self,
         steady: &SteadyPeriod,
         running: &[NodeId],
-        able: &[&Process],
+        with_store: &[&Process],
         facts: &Facts,
     ) -> Duration {
         let times = &facts.truth.slowest;
@@ -152,11 +152,15 @@ impl LastingService {
             1
         };
         let mut limit = delays::resolution(times, downings);
-        if self.bootstrapped > steady.since || !able.iter().any(|server| is_member(server, facts)) {
-            let turns = able.iter().filter_map(|server| match turn(server, facts) {
-                Ok(turn) => Some(turn),
-                Err(last) => facts.roster().map(|_| last),
-            });
+        if self.bootstrapped > steady.since
+            || !with_store.iter().any(|server| is_member(server, facts))
+        {
+            let turns = with_store
+                .iter()
+                .filter_map(|server| match turn(server, facts) {
+                    Ok(turn) => Some(turn),
+                    Err(last) => facts.roster().map(|_| last),
+                });
             limit += delays::bootstrap(times, turns.min().unwrap_or_default());
             if steady.brief_outages > 0
                 && times.rebootstrap_after() > delays::outage_recovery(times)
@@ -169,7 +173,7 @@ impl LastingService {
     }
 }
 
-fn check_members(able: &[&Process], since: Time, facts: &Facts) -> CheckResult {
+fn check_members(with_store: &[&Process], since: Time, facts: &Facts) -> CheckResult {
     let at = facts.at;
     let truth = &facts.truth;
     let roster = facts.roster().map_or(&[][..], |roster| &roster.listed);
@@ -185,7 +189,7 @@ fn check_members(able: &[&Process], since: Time, facts: &Facts) -> CheckResult {
         list(dead().map(|member| &member.name))
     );
     let mut broken = Vec::new();
-    for server in able.iter().filter(|server| is_member(server, facts)) {
+    for server in with_store.iter().filter(|server| is_member(server, facts)) {
         let cut_off = members().filter(|member| !truth.are_linked(server.node, member.node, at));
         broken.extend(cut_off.map(|member| format!("{} with {}", server.name, member.name)));
     }
@@ -240,7 +244,7 @@ impl SteadyPeriod {
                 .last_at_node(*node)
                 .is_some_and(|process| process.role == Role::Server)
         };
-        let processes = facts.envelope.troubles().iter().filter(|disruption| {
+        let processes = facts.envelope.disruptions().iter().filter(|disruption| {
             disruption.index.is_none()
                 && disruption.classes & SELF == 0
                 && disruption.hits.iter().any(is_server)

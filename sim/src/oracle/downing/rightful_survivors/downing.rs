@@ -119,7 +119,7 @@ struct Window<'a> {
 
 impl<'a> Window<'a> {
     fn of(downing: &'a Downing, facts: &'a Facts) -> Self {
-        let detection = facts.times.unreachable_after();
+        let timeout = facts.times.unreachable_after();
         let starting = |from| Self {
             downing,
             facts,
@@ -128,14 +128,14 @@ impl<'a> Window<'a> {
         let plain = starting(
             downing
                 .sent
-                .before(detection + facts.times.member_heartbeat_interval() * 2),
+                .before(timeout + facts.times.member_heartbeat_interval() * 2),
         );
         let from = plain
             .from
-            .before(plain.stalled(downing.writer).min(detection));
+            .before(plain.stalled(downing.writer).min(timeout));
         // The end that still receives heartbeats starts to count only when the other has marked it
         // unreachable.
-        let longer = starting(from.before(detection));
+        let longer = starting(from.before(timeout));
         if longer.has_new_one_way_link() {
             longer
         } else {

@@ -70,12 +70,13 @@ impl Oracle for NoResurrection {
                     },
             } => {
                 if let Some(process) = facts.last_at_node(*node) {
-                    self.tombstones.told(at, process, gossip, facts.gossip)?;
+                    self.tombstones
+                        .check_gossip(at, process, gossip, facts.gossip)?;
                 }
             }
             Observation::Store(written) => self.changed(at, written.by, facts)?,
             Observation::Views { views } if !self.removed.is_empty() => {
-                self.looked(at, views, facts)?;
+                self.check_views(at, views, facts)?;
             }
             _ => {}
         }
@@ -87,7 +88,12 @@ impl NoResurrection {
     /// Checks the members that servers show. A server that missed a roster may learn it from a new
     /// member, which knows no removed ones. It then shows an old joiner until better gossip arrives
     /// or the join expires, for which it needs the store.
-    fn looked(&mut self, at: Time, views: &[(NodeId, ClusterView)], facts: &Facts) -> CheckResult {
+    fn check_views(
+        &mut self,
+        at: Time,
+        views: &[(NodeId, ClusterView)],
+        facts: &Facts,
+    ) -> CheckResult {
         let joining = std::mem::take(&mut self.joining);
         for (node, view) in views {
             let process = facts.process(view.identity.incarnation);
@@ -95,9 +101,12 @@ impl NoResurrection {
             if process.is_none_or(|process| process.role != Role::Server) {
                 continue;
             }
-            let members = view.members.iter().filter(|one| one.role == Role::Server);
+            let members = view
+                .members
+                .iter()
+                .filter(|member| member.role == Role::Server);
             // A server that was admitted without knowing it reincarnates soon.
-            for member in members.filter(|one| one.identity != view.identity) {
+            for member in members.filter(|member| member.identity != view.identity) {
                 let gone = self.removed.get(&member.identity.incarnation);
                 if gone.is_none_or(|gone| view.generation < *gone) {
                     judged!(NAME, "seen again");
@@ -130,21 +139,25 @@ impl NoResurrection {
             let Change::Cluster(step) = change else {
                 continue;
             };
-            let Some(new) = step.now().map(|one| &one.roster) else {
+            let Some(new) = step.now().map(|cluster| &cluster.roster) else {
                 continue;
             };
-            for one in &new.listed {
+            for member in &new.listed {
                 ensure!(
                     NAME,
                     at,
-                    !self.removed.contains_key(&one.incarnation),
+                    !self.removed.contains_key(&member.incarnation),
                     "listed again",
-                    "{by} admitted {one} again in generation {}, after it was removed",
+                    "{by} admitted {member} again in generation {}, after it was removed",
                     new.generation
                 );
             }
-            let old = step.was().map(|one| one.roster.listed.as_slice());
-            for gone in old.unwrap_or_default().iter().filter(|one| !new.lists(one)) {
+            let old = step.was().map(|cluster| cluster.roster.listed.as_slice());
+            for gone in old
+                .unwrap_or_default()
+                .iter()
+                .filter(|member| !new.lists(member))
+            {
                 self.removed.insert(gone.incarnation, new.generation);
             }
         }
@@ -198,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_removed_member_makes_no_new_join_request() {
-        let listed = |last: u16| (1..=last).map(|one| server(one, 1)).collect();
+        let members = |last: u16| (1..=last).map(|number| server(number, 1)).collect();
         for (before, after, good) in [
             // It does not know yet that it was admitted, and repeats its request.
             (Some(3), 3, true),
@@ -208,8 +221,8 @@ mod tests {
             let mut history = History::cluster(NoResurrection::default(), vec![]);
             history.begins(4, 1);
             assert!(before.is_none_or(|generation| asks(&mut history, 4, generation)));
-            history.rosters(&server(1, 1), 4, listed(4));
-            history.rosters(&server(1, 1), 5, listed(3));
+            history.rosters(&server(1, 1), 4, members(4));
+            history.rosters(&server(1, 1), 5, members(3));
             assert_eq!(asks(&mut history, 4, after), good);
         }
     }
@@ -245,13 +258,13 @@ mod tests {
     #[test]
     fn a_new_incarnation_may_join_but_the_old_one_never() {
         let mut history = History::cluster(NoResurrection::default(), vec![]);
-        let one = server(1, 1);
+        let first = server(1, 1);
         let two = server(2, 1);
         let three = server(3, 1);
-        history.rosters(&one, 4, vec![one.clone(), two.clone()]);
-        history.rosters(&one, 5, vec![one.clone(), two.clone(), server(3, 2)]);
+        history.rosters(&first, 4, vec![first.clone(), two.clone()]);
+        history.rosters(&first, 5, vec![first.clone(), two.clone(), server(3, 2)]);
         assert_eq!(history.verdict(), Ok(()));
-        history.rosters(&one, 6, vec![one.clone(), two, three]);
+        history.rosters(&first, 6, vec![first.clone(), two, three]);
         assert_eq!(history.fails(), "no_resurrection/listed again");
     }
 }

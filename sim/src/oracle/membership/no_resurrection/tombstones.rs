@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// The latest gossip of each server.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
-    told: BTreeMap<Incarnation, LastGossip>,
+    last: BTreeMap<Incarnation, LastGossip>,
 }
 
 #[derive(Debug, Default)]
@@ -27,23 +27,23 @@ struct LastGossip {
 
 impl Tombstones {
     /// Checks the gossip that a server sends.
-    pub(super) fn told(
+    pub(super) fn check_gossip(
         &mut self,
         at: Time,
         process: &Process,
         gossip: &Gossip,
         digest: Option<u64>,
     ) -> CheckResult {
-        let last = self.told.entry(process.identity.incarnation).or_default();
+        let last = self.last.entry(process.identity.incarnation).or_default();
         if digest.is_some() && last.digest == digest {
             return Ok(());
         }
-        let members = gossip.members.keys().map(|one| one.incarnation);
+        let members = gossip.members.keys().map(|member| member.incarnation);
         let members: Vec<Incarnation> = members.collect();
         let removed = gossip.tombstones.entries();
-        let is_gone = |one: &&Incarnation| {
-            let buried = || removed.keys().any(|dead| dead.incarnation == **one);
-            !members.contains(*one) && !buried()
+        let is_gone = |member: &&Incarnation| {
+            let has_tombstone = || removed.keys().any(|dead| dead.incarnation == **member);
+            !members.contains(*member) && !has_tombstone()
         };
         let kept = last.members.iter().zip(&members);
         let kept = kept.take_while(|(old, new)| old == new).count();
@@ -74,7 +74,7 @@ mod tests {
     use doyen_core::wire::Message;
     use std::sync::Arc;
 
-    fn tells(history: &mut History, gossip: &Gossip) {
+    fn gossips(history: &mut History, gossip: &Gossip) {
         let to = server(2, 1);
         let message = Message::Gossip {
             to: to.clone(),
@@ -97,13 +97,13 @@ mod tests {
                 gossip.members.insert(identity, member);
             }
             let mut history = History::cluster(NoResurrection::default(), vec![]);
-            tells(&mut history, &gossip);
+            gossips(&mut history, &gossip);
             if good {
                 gossip.remove(&joiner, Generation(3));
             } else {
                 gossip.members.remove(&joiner);
             }
-            tells(&mut history, &gossip);
+            gossips(&mut history, &gossip);
             let found = history.verdict().err().map(|found| found.fingerprint);
             let expected = (!good).then(|| "no_resurrection/no trace".to_owned());
             assert_eq!(found, expected);

@@ -19,7 +19,7 @@ use crate::trace::observation::Observation;
 use doyen_core::gossip::Gossip;
 use doyen_core::identity::{Identity, Incarnation, Role};
 use doyen_core::output::Output;
-use doyen_core::process::ClusterView;
+use doyen_core::process::{ClusterView, MemberView};
 use doyen_core::records::cluster::Generation;
 use doyen_core::records::singleton::Epoch;
 use doyen_core::time::Time;
@@ -40,7 +40,7 @@ pub(crate) struct ViewAgreement {
     generation: Generation,
     states: BTreeMap<u64, u64>,
     /// Digests of the states already checked. Most states are sent several times.
-    possible: BTreeSet<u64>,
+    checked_states: BTreeSet<u64>,
     seen: SeenSets,
 }
 
@@ -66,20 +66,20 @@ impl Oracle for ViewAgreement {
                 let Some(process) = facts.last_at_node(*node) else {
                     return Ok(());
                 };
-                self.told(at, process, gossip, facts.gossip)
+                self.check_gossip(at, process, gossip, facts.gossip)
             }
             Observation::Output {
                 output: Output::Beat(plan),
                 ..
             } => match &plan.beat {
-                Some(beat) => self.beats(at, beat, facts),
+                Some(heartbeat) => self.check_heartbeat(at, heartbeat, facts),
                 None => Ok(()),
             },
             Observation::Store(_) => {
                 for change in &facts.changes {
                     match change {
                         Change::Cluster(step) => {
-                            if let Some(new) = step.now().map(|one| &one.roster) {
+                            if let Some(new) = step.now().map(|cluster| &cluster.roster) {
                                 self.rosters.insert(new.generation, new.listed.clone());
                             }
                         }
@@ -95,7 +95,7 @@ impl Oracle for ViewAgreement {
             }
             Observation::Views { views } => {
                 for (_, view) in *views {
-                    self.viewed(at, view, facts)?;
+                    self.check_view(at, view, facts)?;
                 }
                 Ok(())
             }
@@ -106,7 +106,7 @@ impl Oracle for ViewAgreement {
 
 impl ViewAgreement {
     /// Checks that a process's generation and epoch never decrease.
-    fn goes_on(
+    fn check_monotonic(
         &mut self,
         at: Time,
         who: &Identity,
@@ -130,27 +130,35 @@ impl ViewAgreement {
         Ok(())
     }
 
-    fn beats(&mut self, at: Time, beat: &Beat, facts: &Facts) -> CheckResult {
-        self.goes_on(at, &beat.from, (beat.generation, beat.epoch), facts)?;
-        let known = self.holders.get(&beat.epoch).map(|one| one.incarnation);
+    fn check_heartbeat(&mut self, at: Time, heartbeat: &Beat, facts: &Facts) -> CheckResult {
+        self.check_monotonic(
+            at,
+            &heartbeat.from,
+            (heartbeat.generation, heartbeat.epoch),
+            facts,
+        )?;
+        let known = self
+            .holders
+            .get(&heartbeat.epoch)
+            .map(|holder| holder.incarnation);
         ensure!(
             NAME,
             at,
-            beat.holder.is_none() || beat.epoch == Epoch(0) || beat.holder == known,
+            heartbeat.holder.is_none() || heartbeat.epoch == Epoch(0) || heartbeat.holder == known,
             "holder",
             "{} names {} as the holder of epoch {} in a heartbeat, but the store has {}",
-            beat.from,
-            or_none(beat.holder),
-            beat.epoch,
+            heartbeat.from,
+            or_none(heartbeat.holder),
+            heartbeat.epoch,
             or_none(known)
         );
         Ok(())
     }
 
-    fn viewed(&mut self, at: Time, view: &ClusterView, facts: &Facts) -> CheckResult {
+    fn check_view(&mut self, at: Time, view: &ClusterView, facts: &Facts) -> CheckResult {
         let name = || facts.name(&view.identity);
         let incarnation = view.identity.incarnation;
-        self.goes_on(at, &view.identity, (view.generation, view.epoch), facts)?;
+        self.check_monotonic(at, &view.identity, (view.generation, view.epoch), facts)?;
         if view.epoch > Epoch(0) && view.holder.is_some() {
             let holder = self.holders.get(&view.epoch);
             ensure!(
@@ -171,37 +179,35 @@ impl ViewAgreement {
         if view.generation == Generation(0) || is_driver {
             return Ok(());
         }
-        let listed = self.rosters.get(&view.generation);
-        let listed = listed.map(Vec::as_slice).unwrap_or_default();
+        let members = self.rosters.get(&view.generation);
+        let members = members.map(Vec::as_slice).unwrap_or_default();
         // Gossip of a later generation may arrive before its record is read (R2).
-        let told = self
+        let later = self
             .rosters
             .range(view.generation..)
-            .map(|(_, listed)| listed.as_slice());
-        let shows = |listed: &[Identity]| {
-            let servers = view.members.iter().filter(|one| one.role == Role::Server);
-            let mut up = servers
-                .filter(|one| one.status.is_listed())
-                .map(|one| &one.identity);
-            up.clone().count() == listed.len() && up.all(|one| listed.contains(one))
+            .map(|(_, members)| members.as_slice());
+        let is_server = |member: &&MemberView| member.role == Role::Server;
+        let servers = || view.members.iter().filter(is_server);
+        let shows = |members: &[Identity]| {
+            let mut up = servers()
+                .filter(|member| member.status.is_listed())
+                .map(|member| &member.identity);
+            up.clone().count() == members.len() && up.all(|identity| members.contains(identity))
         };
         ensure!(
             NAME,
             at,
-            told.clone().any(shows) || !listed.contains(&view.identity),
+            later.clone().any(shows) || !members.contains(&view.identity),
             "members",
             "{} shows the members {} in generation {}, which match no roster since then",
             name(),
-            list(
-                view.members
-                    .iter()
-                    .filter(|member| member.role == Role::Server)
-                    .map(|member| &member.identity)
-            ),
+            list(servers().map(|member| &member.identity)),
             view.generation
         );
-        for member in view.members.iter().filter(|one| one.role == Role::Server) {
-            let age = listed.iter().position(|one| *one == member.identity);
+        for member in servers() {
+            let age = members
+                .iter()
+                .position(|identity| *identity == member.identity);
             ensure!(
                 NAME,
                 at,
@@ -218,7 +224,7 @@ impl ViewAgreement {
         Ok(())
     }
 
-    fn told(
+    fn check_gossip(
         &mut self,
         at: Time,
         process: &Process,
@@ -226,7 +232,7 @@ impl ViewAgreement {
         digest: Option<u64>,
     ) -> CheckResult {
         let name = &process.name;
-        if digest.is_some_and(|digest| self.possible.contains(&digest)) {
+        if digest.is_some_and(|digest| self.checked_states.contains(&digest)) {
             return Ok(());
         }
         let checked = gossip.check();
@@ -238,21 +244,21 @@ impl ViewAgreement {
             "{name} gossips an invalid state: {}",
             or_none(checked.as_ref().err())
         );
-        if self.possible.len() >= STATES_MAX {
-            self.possible.clear();
+        if self.checked_states.len() >= STATES_MAX {
+            self.checked_states.clear();
         }
-        self.possible.extend(digest);
-        self.seen.told(at, process, gossip)?;
+        self.checked_states.extend(digest);
+        self.seen.check_gossip(at, process, gossip)?;
         let generation = gossip.roster.generation;
-        let listed = self.rosters.get(&generation);
+        let members = self.rosters.get(&generation);
         ensure!(
             NAME,
             at,
-            generation == Generation(0) || listed == Some(&gossip.roster.listed),
+            generation == Generation(0) || members == Some(&gossip.roster.listed),
             "roster",
             "{name} gossips {} as the members of generation {generation}, but the store had {}",
             list(&gossip.roster.listed),
-            list(listed.into_iter().flatten())
+            list(members.into_iter().flatten())
         );
         if generation < self.generation || !gossip.tombstones.entries().is_empty() {
             excused!(NAME, "equal clocks");
@@ -288,7 +294,6 @@ mod tests {
     use crate::oracle::support::history::{History, member, server, view};
     use crate::trace::observation::NodeId;
     use doyen_core::gossip::{Member, Status};
-    use doyen_core::process::MemberView;
     use doyen_core::records::cluster::Roster;
 
     fn looks(views: Vec<ClusterView>) -> CheckResult {
@@ -337,7 +342,7 @@ mod tests {
         let mut history = History::cluster(ViewAgreement::default(), vec![]);
         let roster = Roster {
             generation: Generation(3),
-            listed: (1..=3).map(|one| server(one, 1)).collect(),
+            listed: (1..=3).map(|number| server(number, 1)).collect(),
         };
         let of = |identity: &Identity, status| Member {
             identity: identity.clone(),
@@ -348,15 +353,17 @@ mod tests {
             roster: roster.clone(),
             ..Gossip::default()
         };
-        for one in &roster.listed {
-            gossip.members.insert(one.clone(), of(one, Status::Up));
+        for number in &roster.listed {
+            gossip
+                .members
+                .insert(number.clone(), of(number, Status::Up));
         }
         let mut other = gossip.clone();
         let third = server(3, 1);
         other
             .members
             .insert(third.clone(), of(&third, Status::Leaving));
-        let tell = |history: &mut History, gossip: &Gossip| {
+        let send = |history: &mut History, gossip: &Gossip| {
             let gossip = std::sync::Arc::new(gossip.clone());
             let to = server(2, 1);
             let message = Message::Gossip {
@@ -365,16 +372,16 @@ mod tests {
             };
             history.output(1, &Output::Send { to, message });
         };
-        tell(&mut history, &gossip);
-        tell(&mut history, &gossip);
+        send(&mut history, &gossip);
+        send(&mut history, &gossip);
         assert_eq!(history.verdict(), Ok(()));
-        tell(&mut history, &other);
+        send(&mut history, &other);
         assert_eq!(history.fails(), "view_agreement/equal clocks");
 
         let mut history = History::cluster(ViewAgreement::default(), vec![]);
         // A server that is in the roster but not among the members.
         gossip.members.remove(&third);
-        tell(&mut history, &gossip);
+        send(&mut history, &gossip);
         assert_eq!(history.fails(), "view_agreement/impossible state");
     }
 }

@@ -20,12 +20,17 @@ const SENDERS_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct SeenSets {
     generation: Generation,
-    told: BTreeSet<(u64, Incarnation)>,
+    sent: BTreeSet<(u64, Incarnation)>,
 }
 
 impl SeenSets {
     /// Checks a state that a server sends for the first time.
-    pub(super) fn told(&mut self, at: Time, process: &Process, gossip: &Gossip) -> CheckResult {
+    pub(super) fn check_gossip(
+        &mut self,
+        at: Time,
+        process: &Process,
+        gossip: &Gossip,
+    ) -> CheckResult {
         let generation = gossip.roster.generation;
         if generation < self.generation {
             excused!(NAME, "not seen");
@@ -33,17 +38,18 @@ impl SeenSets {
         }
         if generation > self.generation {
             self.generation = generation;
-            self.told.clear();
+            self.sent.clear();
         }
-        if self.told.len() >= SENDERS_MAX {
+        if self.sent.len() >= SENDERS_MAX {
             excused!(NAME, "not seen");
             return Ok(());
         }
         let state = state_of(gossip);
-        self.told.insert((state, process.identity.incarnation));
-        let untold =
-            |one: &&doyen_core::identity::Identity| !self.told.contains(&(state, one.incarnation));
-        let unseen = gossip.seen.iter().find(untold);
+        self.sent.insert((state, process.identity.incarnation));
+        let has_not_sent = |member: &&doyen_core::identity::Identity| {
+            !self.sent.contains(&(state, member.incarnation))
+        };
+        let unseen = gossip.seen.iter().find(has_not_sent);
         ensure!(
             NAME,
             at,
@@ -81,7 +87,7 @@ mod tests {
     use doyen_core::wire::Message;
     use std::sync::Arc;
 
-    fn tells(history: &mut History, node: u16, gossip: &Gossip) {
+    fn gossips(history: &mut History, node: u16, gossip: &Gossip) {
         history.facts.gossip = None;
         let to = server(3, 1);
         let gossip = Arc::new(gossip.clone());
@@ -92,17 +98,17 @@ mod tests {
 
     #[test]
     fn the_seen_set_names_only_servers_that_sent_the_state() {
-        for told in [true, false] {
+        for has_sent in [true, false] {
             let mut history = History::cluster(ViewAgreement::default(), vec![]);
             let mut gossip = Gossip::default();
             gossip.take_roster(history.facts.roster().unwrap(), &Default::default());
             gossip.seen.insert(server(2, 1));
-            if told {
-                tells(&mut history, 2, &gossip);
+            if has_sent {
+                gossips(&mut history, 2, &gossip);
             }
             gossip.seen.insert(server(1, 1));
-            tells(&mut history, 1, &gossip);
-            assert_eq!(history.verdict().is_ok(), told);
+            gossips(&mut history, 1, &gossip);
+            assert_eq!(history.verdict().is_ok(), has_sent);
         }
     }
 }

@@ -113,7 +113,7 @@ impl Oracle for BoundedResources {
                 if let ClusterEvent::OfficeTaken { .. } = event
                     && let Some(process) = facts.last_at_node(*node)
                 {
-                    self.repeats.begins_anew(process);
+                    self.repeats.forget(process);
                 }
                 Ok(())
             }
@@ -123,7 +123,7 @@ impl Oracle for BoundedResources {
                     Output::Send { message, .. } => {
                         counts.sends += 1;
                         if let Message::Gossip { gossip, .. } = message {
-                            return sized(at, gossip);
+                            return check_size(at, gossip);
                         }
                     }
                     Output::Commit { .. } => counts.commits += 1,
@@ -152,21 +152,21 @@ impl Oracle for BoundedResources {
                 }
                 Ok(())
             }
-            Observation::Views { .. } => self.second(at, facts),
+            Observation::Views { .. } => self.check_rates(at, facts),
             _ => Ok(()),
         }
     }
 }
 
 impl BoundedResources {
-    fn second(&mut self, at: Time, facts: &Facts) -> CheckResult {
+    fn check_rates(&mut self, at: Time, facts: &Facts) -> CheckResult {
         let seconds = u32::try_from(at.since(self.since).as_secs())
             .unwrap_or(1)
             .max(1);
         self.since = at;
-        let quiet = facts.calm_for(liveness::membership_bound(facts));
-        let bound = if quiet { QUIET } else { BUSY };
-        let bound = bound
+        let quiet = facts.calm_for(liveness::membership_limit(facts));
+        let limit = if quiet { QUIET } else { BUSY };
+        let limit = limit
             .among(facts.seeds.len())
             .with_load(facts.load.total_rate());
         for (node, counts) in std::mem::take(&mut self.nodes) {
@@ -179,9 +179,9 @@ impl BoundedResources {
             ensure!(
                 NAME,
                 at,
-                each.within(bound),
+                each.within(limit),
                 "too much",
-                "{} exceeded a limit per second: {each}; the limits are {bound}",
+                "{} exceeded a limit per second: {each}; the limits are {limit}",
                 facts.name_at(node)
             );
         }
@@ -189,7 +189,7 @@ impl BoundedResources {
     }
 }
 
-fn sized(at: Time, gossip: &Gossip) -> CheckResult {
+fn check_size(at: Time, gossip: &Gossip) -> CheckResult {
     let members = gossip.members.len();
     let removed = gossip.tombstones.entries().len();
     let observed = gossip.version.entries().len();

@@ -43,15 +43,15 @@ enum EffectKey {
 /// The recent effects of each incarnation, with times by its own clock.
 #[derive(Debug, Default)]
 pub(super) struct RecentEffects {
-    lately: BTreeMap<Incarnation, Vec<(EffectKey, Time)>>,
+    recent: BTreeMap<Incarnation, Vec<(EffectKey, Time)>>,
     /// What other servers have requested of each incarnation, and it has not done yet.
     requests: Vec<(Incarnation, EffectKey)>,
 }
 
 impl RecentEffects {
     /// Forgets the effects of a process that takes the singleton.
-    pub(super) fn begins_anew(&mut self, process: &Process) {
-        self.lately.remove(&process.identity.incarnation);
+    pub(super) fn forget(&mut self, process: &Process) {
+        self.recent.remove(&process.identity.incarnation);
     }
 
     /// Notes a message of a singleton holder that this server has received.
@@ -105,9 +105,9 @@ impl RecentEffects {
             return Ok(());
         }
         let clock = process.clock;
-        let lately = self.lately.entry(process.identity.incarnation).or_default();
-        lately.retain(|(_, last)| clock.since(*last) < KILLS);
-        let known = lately.iter_mut().find(|(one, _)| *one == wanted);
+        let recent = self.recent.entry(process.identity.incarnation).or_default();
+        recent.retain(|(_, last)| clock.since(*last) < KILLS);
+        let known = recent.iter_mut().find(|(key, _)| *key == wanted);
         let ago = known.as_ref().map(|(_, last)| clock.since(*last));
         ensure!(
             NAME,
@@ -121,7 +121,7 @@ impl RecentEffects {
         );
         match known {
             Some((_, last)) => *last = clock,
-            None => lately.push((wanted, clock)),
+            None => recent.push((wanted, clock)),
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ struct PendingInputs {
     /// Its pending store operations: when each was sent, and a commit's transaction.
     calls: BTreeMap<Ticket, (Time, Option<TransactionId>)>,
     /// When `pulse` first changed without a notification to it.
-    untold: Option<Time>,
+    unnotified: Option<Time>,
     peers: Peers,
 }
 
@@ -82,10 +82,10 @@ impl Oracle for RuntimeContract {
             }
             Observation::Output { node, output } => {
                 if let Some(process) = self.processes.get_mut(node) {
-                    process.wants(at, output);
+                    process.on_output(at, output);
                 }
             }
-            Observation::Input { node, input, .. } => self.told(at, *node, input, facts)?,
+            Observation::Input { node, input, .. } => self.on_input(at, *node, input, facts)?,
             Observation::Store(written) => self.stored(at, written, facts)?,
             Observation::Views { .. } => {
                 for (node, process) in &self.processes {
@@ -100,7 +100,7 @@ impl Oracle for RuntimeContract {
 }
 
 impl RuntimeContract {
-    fn told(&mut self, at: Time, node: NodeId, input: &Input, facts: &Facts) -> CheckResult {
+    fn on_input(&mut self, at: Time, node: NodeId, input: &Input, facts: &Facts) -> CheckResult {
         let Some(process) = self.processes.get_mut(&node) else {
             return Ok(());
         };
@@ -114,16 +114,18 @@ impl RuntimeContract {
                 }
             }
             Input::StoreChanged(transaction::Change::Record(key)) if kind(key) != Kind::Pulse => {}
-            Input::StoreChanged(_) => process.untold = None,
-            _ => process.peers.told(at, node, input, facts)?,
+            Input::StoreChanged(_) => process.unnotified = None,
+            _ => process.peers.on_input(at, node, input, facts)?,
         }
         Ok(())
     }
 
-    fn is_true(&mut self, at: Time, id: TransactionId, told: &CommitOutcome) -> CheckResult {
+    fn is_true(&mut self, at: Time, id: TransactionId, reported: &CommitOutcome) -> CheckResult {
         let real = self.outcomes.get(&id);
-        let is_true = match told {
-            CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => real == Some(told),
+        let is_true = match reported {
+            CommitOutcome::Committed { .. } | CommitOutcome::Refused { .. } => {
+                real == Some(reported)
+            }
             CommitOutcome::NotSent { .. } => real.is_none(),
             CommitOutcome::Unknown => true,
         };
@@ -134,10 +136,10 @@ impl RuntimeContract {
             "false outcome",
             "the runtime reported transaction {} as {}, but in the store it was {}",
             id.0,
-            describe::commit_outcome(told),
+            describe::commit_outcome(reported),
             real.map_or("never received", describe::commit_outcome)
         );
-        if matches!(told, CommitOutcome::NotSent { .. }) {
+        if matches!(reported, CommitOutcome::NotSent { .. }) {
             self.unsent.insert(id);
         }
         Ok(())
@@ -154,11 +156,11 @@ impl RuntimeContract {
             id.0
         );
         self.outcomes.insert(id.clone(), written.outcome.clone());
-        let is_pulse = |change: &Change| matches!(change, Change::Pulse(_));
-        if facts.changes.iter().any(is_pulse) {
+        let is_store_heartbeat = |change: &Change| matches!(change, Change::Pulse(_));
+        if facts.changes.iter().any(is_store_heartbeat) {
             for server in facts.servers() {
                 if let Some(process) = self.processes.get_mut(&server.node) {
-                    process.untold.get_or_insert(at);
+                    process.unnotified.get_or_insert(at);
                 }
             }
         }
@@ -167,7 +169,7 @@ impl RuntimeContract {
 }
 
 impl PendingInputs {
-    fn wants(&mut self, at: Time, output: &Output) {
+    fn on_output(&mut self, at: Time, output: &Output) {
         let (ticket, id) = match output {
             Output::Read { ticket, .. } => (ticket, None),
             Output::Commit {
@@ -201,28 +203,30 @@ impl PendingInputs {
     }
 
     fn is_served(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
-        let bound = facts.store_timeout(node).saturating_add(SOON);
+        let limit = facts.store_timeout(node).saturating_add(SOON);
         let classes = envelope::STOPPED | envelope::CLOCK | envelope::LAUNCH;
         let mut calls = self.calls.iter();
-        let late = calls.find(|(_, (since, _))| at.since(*since) > bound);
+        let late = calls.find(|(_, (since, _))| at.since(*since) > limit);
         ensure!(
             NAME,
             at,
-            late.is_none() || facts.mixed || !facts.envelope.spared(at, bound, classes, node),
+            late.is_none() || facts.mixed || !facts.envelope.spared(at, limit, classes, node),
             "unanswered",
-            "{} has had no response to store operation {} for more than {bound:.3?}",
+            "{} has had no response to store operation {} for more than {limit:.3?}",
             facts.name_at(node),
             or_none(late.map(|(ticket, _)| ticket.0))
         );
-        let untold = self.untold.filter(|since| at.since(*since) > WATCHED_AGAIN);
+        let unnotified = self
+            .unnotified
+            .filter(|since| at.since(*since) > WATCHED_AGAIN);
         ensure!(
             NAME,
             at,
-            untold.is_none() || !facts.sound(node, WATCHED_AGAIN),
+            unnotified.is_none() || !facts.sound(node, WATCHED_AGAIN),
             "deaf watch",
             "{} reaches the store, but was not notified that `pulse` changed at {} (rule B1)",
             facts.name_at(node),
-            or_none(untold)
+            or_none(unnotified)
         );
         Ok(())
     }

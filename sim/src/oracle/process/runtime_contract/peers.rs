@@ -28,12 +28,12 @@ const OVERTAKEN: Duration = Duration::from_millis(100);
 pub(super) struct Peers {
     linked: BTreeSet<Incarnation>,
     /// Each peer's highest heartbeat number, and when it arrived.
-    beats: BTreeMap<Incarnation, (u64, Time)>,
+    heartbeats: BTreeMap<Incarnation, (u64, Time)>,
 }
 
 impl Peers {
     /// Checks an input of the process at `node`.
-    pub(super) fn told(
+    pub(super) fn on_input(
         &mut self,
         at: Time,
         node: NodeId,
@@ -47,43 +47,52 @@ impl Peers {
             Input::Link(LinkEvent::Down { peer }) => {
                 self.linked.remove(&peer.incarnation);
             }
-            Input::Beat(beat) => self.hears(at, node, beat, facts)?,
+            Input::Beat(heartbeat) => self.check_heartbeat(at, node, heartbeat, facts)?,
             _ => {}
         }
         Ok(())
     }
 
-    fn hears(&mut self, at: Time, node: NodeId, beat: &Beat, facts: &Facts) -> CheckResult {
-        let (highest, came) = self.beats.entry(beat.from.incarnation).or_default();
-        if beat.sequence > *highest {
-            (*highest, *came) = (beat.sequence, at);
+    fn check_heartbeat(
+        &mut self,
+        at: Time,
+        node: NodeId,
+        heartbeat: &Beat,
+        facts: &Facts,
+    ) -> CheckResult {
+        let (highest, arrived) = self
+            .heartbeats
+            .entry(heartbeat.from.incarnation)
+            .or_default();
+        if heartbeat.sequence > *highest {
+            (*highest, *arrived) = (heartbeat.sequence, at);
             return Ok(());
         }
         ensure!(
             NAME,
             at,
-            at.since(*came) <= OVERTAKEN
-                || !was_whole(at, Duration::ZERO, facts)
+            at.since(*arrived) <= OVERTAKEN
+                || !was_connected(at, Duration::ZERO, facts)
                 || !facts.envelope.spared(at, SOON, envelope::STOPPED, node),
             "old beat",
             "{} got heartbeat {} of {} after heartbeat {highest}",
             facts.name_at(node),
-            beat.sequence,
-            beat.from
+            heartbeat.sequence,
+            heartbeat.from
         );
         Ok(())
     }
 
     /// Checks that every linked peer of `node` is alive or has only just ended.
     pub(super) fn are_alive(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
-        for peer in self.linked.iter().filter_map(|one| facts.process(*one)) {
+        for peer in self.linked.iter().filter_map(|peer| facts.process(*peer)) {
             let dead = peer.ended.map_or(Duration::ZERO, |ended| at.since(ended));
             let span = dead.saturating_add(HALF_OPEN);
             let ran = |node| facts.envelope.spared(at, span, envelope::STOPPED, node);
             ensure!(
                 NAME,
                 at,
-                dead <= SOON || !was_whole(at, dead, facts) || !ran(node) || !ran(peer.node),
+                dead <= SOON || !was_connected(at, dead, facts) || !ran(node) || !ran(peer.node),
                 "dead link",
                 "{} was not notified that its link to {} is down, which ended {dead:.3?} ago",
                 facts.name_at(node),
@@ -95,7 +104,7 @@ impl Peers {
 }
 
 /// Whether the network had no fault within `span`, and no connection is still broken from before.
-fn was_whole(at: Time, span: Duration, facts: &Facts) -> bool {
+fn was_connected(at: Time, span: Duration, facts: &Facts) -> bool {
     let span = span.saturating_add(HALF_OPEN);
     let classes = envelope::NET | envelope::CLOCK;
     !facts.backs_up && facts.envelope.free_of(at, span, classes)

@@ -24,7 +24,10 @@ fn servers() -> History {
 }
 
 fn broken(history: &mut History) -> Option<String> {
-    history.verdict().err().map(|one| one.fingerprint)
+    history
+        .verdict()
+        .err()
+        .map(|violation| violation.fingerprint)
 }
 
 fn answer(outcome: CommitOutcome) -> Input {
@@ -61,7 +64,7 @@ fn a_commit_is_reported_with_the_stores_outcome() {
     let not_sent = CommitOutcome::NotSent { reason };
     // Whether the commit reaches the store before the response; the response; whether it arrives
     // afterwards.
-    for (before, told, after, good) in [
+    for (before, reported, after, good) in [
         (true, committed.clone(), false, true),
         (true, CommitOutcome::Unknown, false, true),
         (false, CommitOutcome::Unknown, true, true),
@@ -77,12 +80,12 @@ fn a_commit_is_reported_with_the_stores_outcome() {
         if before {
             history.commits(&server(1, 1), &transaction);
         }
-        history.input(1, &answer(told.clone()));
+        history.input(1, &answer(reported.clone()));
         if after {
             history.commits(&server(1, 1), &transaction);
         }
         let wrong = (!good).then_some("runtime_contract/false outcome");
-        assert_eq!(broken(&mut history).as_deref(), wrong, "{told:?}");
+        assert_eq!(broken(&mut history).as_deref(), wrong, "{reported:?}");
     }
 }
 
@@ -98,7 +101,7 @@ fn every_server_is_notified_that_pulse_changed() {
         ),
     ] {
         let mut history = servers();
-        history.founds(&server(1, 1));
+        history.bootstraps(&server(1, 1));
         history.input(1, &answer(CommitOutcome::Unknown));
         for (node, change) in [(1, Everything), (2, Everything), (3, last)] {
             history.input(node, &Input::StoreChanged(change));
@@ -129,7 +132,7 @@ fn the_link_to_a_dead_process_goes_down_unless_partitioned() {
 
 #[test]
 fn heartbeats_arrive_in_order_except_across_a_reconnect() {
-    let beat = |sequence| {
+    let heartbeat = |sequence| {
         Input::Beat(Beat {
             from: server(2, 1),
             sequence,
@@ -147,7 +150,10 @@ fn heartbeats_arrive_in_order_except_across_a_reconnect() {
         (1, 600, Some("runtime_contract/old beat")),
     ] {
         let mut history = servers();
-        history.input(1, &beat(7)).wait(after).input(1, &beat(next));
+        history
+            .input(1, &heartbeat(7))
+            .wait(after)
+            .input(1, &heartbeat(next));
         assert_eq!(broken(&mut history).as_deref(), wrong, "{next}");
     }
 }

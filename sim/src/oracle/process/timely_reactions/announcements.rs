@@ -29,17 +29,17 @@ pub(super) struct Announcements {
     /// The version of the announcement that it read last, unless it may have discarded the read.
     split: Option<Version>,
     /// Members that it marked unreachable since the roster or the holder last changed.
-    unheard: BTreeSet<Identity>,
+    unreachable: BTreeSet<Identity>,
     /// When each peer's last heartbeat arrived, if that one acknowledged the server's own.
     connected: BTreeMap<Incarnation, Time>,
     /// Its roster change or announcement in flight.
-    under_way: Option<Ticket>,
+    in_flight: Option<Ticket>,
     /// Its announcement in flight.
     announces: Option<Ticket>,
     /// It has announced since the roster last changed.
     announced: bool,
     /// When its back-off ends.
-    pauses: Time,
+    backoff_ends: Time,
     /// The last generation in which it read of a side that ranks above its own.
     pub(super) outranked_in: Option<Generation>,
 }
@@ -63,8 +63,8 @@ impl Announcements {
             return false;
         }
         let is_new = known.is_some_and(|known| known != stored.version);
-        let is_free = self.under_way.is_none() && !self.announced && clock >= self.pauses;
-        if !is_new || !is_free || self.hears_all() {
+        let is_free = self.in_flight.is_none() && !self.announced && clock >= self.backoff_ends;
+        if !is_new || !is_free || self.reaches_all() {
             return false;
         }
         let split: Option<SplitRecord> = stored.value.read().ok();
@@ -100,36 +100,36 @@ impl Announcements {
     }
 
     /// Records a heartbeat. Returns whether its sender has joined or left the server's side.
-    pub(super) fn heartbeat(&mut self, clock: Time, beat: &Beat, me: &Identity) -> bool {
-        if beat.hears.contains(me) {
+    pub(super) fn heartbeat(&mut self, clock: Time, heartbeat: &Beat, me: &Identity) -> bool {
+        if heartbeat.hears.contains(me) {
             self.connected
-                .insert(beat.from.incarnation, clock)
+                .insert(heartbeat.from.incarnation, clock)
                 .is_none()
         } else {
-            self.connected.remove(&beat.from.incarnation).is_some()
+            self.connected.remove(&heartbeat.from.incarnation).is_some()
         }
     }
 
     /// Whether it has reported no unreachable member.
-    pub(super) fn hears_all(&self) -> bool {
-        self.unheard.is_empty()
+    pub(super) fn reaches_all(&self) -> bool {
+        self.unreachable.is_empty()
     }
 
     /// Records an event of the server.
-    pub(super) fn says(&mut self, event: &ClusterEvent) {
+    pub(super) fn on_event(&mut self, event: &ClusterEvent) {
         match event {
             ClusterEvent::Unreachable { member } => {
                 self.announces = None;
                 self.connected.remove(&member.incarnation);
-                self.unheard.insert(member.clone());
+                self.unreachable.insert(member.clone());
             }
             ClusterEvent::Reachable { member } => {
-                self.unheard.remove(member);
+                self.unreachable.remove(member);
             }
             // These may change which members it monitors.
-            ClusterEvent::SingletonMoved { .. } => self.unheard.clear(),
+            ClusterEvent::SingletonMoved { .. } => self.unreachable.clear(),
             ClusterEvent::RosterChanged { .. } => {
-                self.unheard.clear();
+                self.unreachable.clear();
                 self.announced = false;
             }
             _ => {}
@@ -145,20 +145,23 @@ impl Announcements {
         }
         let decides = announces || shape.puts(Kind::Cluster);
         if decides {
-            self.under_way = Some(ticket);
+            self.in_flight = Some(ticket);
         }
         decides
     }
 
     /// Records a commit's outcome. Returns whether an announcement failed and must be retried.
     pub(super) fn answered(&mut self, clock: Time, ticket: Ticket, is_done: bool) -> bool {
-        let announced = self.announces.take_if(|one| *one == ticket).is_some();
-        if self.under_way == Some(ticket) {
-            self.under_way = None;
+        let announced = self
+            .announces
+            .take_if(|pending| *pending == ticket)
+            .is_some();
+        if self.in_flight == Some(ticket) {
+            self.in_flight = None;
             if !is_done {
-                self.pauses = clock.after(PAUSE);
+                self.backoff_ends = clock.after(PAUSE);
             }
         }
-        announced && !is_done && !self.hears_all()
+        announced && !is_done && !self.reaches_all()
     }
 }

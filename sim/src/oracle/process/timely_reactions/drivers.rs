@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The back-off after a failed store operation is at most a second; this adds slack.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_WITHIN: Duration = Duration::from_secs(2);
 
 /// The servers that one driver dials, and those that it should.
 #[derive(Debug, Default)]
@@ -27,18 +27,18 @@ pub(super) struct Driver {
     read: Option<Version>,
     generation: Generation,
     /// Members that it has not dialled yet.
-    owed: BTreeSet<Address>,
+    undialled: BTreeSet<Address>,
     /// It has had another input since.
-    ripe: bool,
+    is_due: bool,
     /// When a read failed, by its own clock, and whether it had an input after the retry was due.
     failed: Option<(Time, bool)>,
     /// It is stopping and reads no more.
-    ends: bool,
+    is_stopping: bool,
 }
 
 impl Driver {
     /// Checks an input of the driver.
-    pub(super) fn told(
+    pub(super) fn on_input(
         &mut self,
         at: Time,
         node: NodeId,
@@ -50,24 +50,24 @@ impl Driver {
         ensure!(
             NAME,
             at,
-            !self.ripe || self.owed.is_empty(),
+            !self.is_due || self.undialled.is_empty(),
             "dials",
             "{} has read generation {} but does not dial its members at {} (rule E9)",
             facts.name_at(node),
             self.generation,
-            list(&self.owed)
+            list(&self.undialled)
         );
-        self.ripe = true;
+        self.is_due = true;
         ensure!(
             NAME,
             at,
-            self.failed.is_none_or(|(_, ripe)| !ripe),
+            self.failed.is_none_or(|(_, is_due)| !is_due),
             "reads again",
             "{} does not retry a failed read (rule W4)",
             facts.name_at(node)
         );
-        if let Some((since, ripe)) = &mut self.failed {
-            *ripe = clock >= since.after(AGAIN);
+        if let Some((since, is_due)) = &mut self.failed {
+            *is_due = clock >= since.after(RETRY_WITHIN);
         }
         match input {
             Input::Read {
@@ -78,7 +78,7 @@ impl Driver {
                     self.reads(stored);
                 }
             }
-            Input::Read { .. } if !self.ends => self.failed = Some((clock, false)),
+            Input::Read { .. } if !self.is_stopping => self.failed = Some((clock, false)),
             _ => {}
         }
         Ok(())
@@ -89,7 +89,7 @@ impl Driver {
             return;
         }
         let record = stored.value.read::<ClusterRecord>();
-        let Some(roster) = record.ok().map(|one| one.roster) else {
+        let Some(roster) = record.ok().map(|cluster| cluster.roster) else {
             return;
         };
         // A response older than the last one is no news.
@@ -97,24 +97,27 @@ impl Driver {
             return;
         }
         self.generation = roster.generation;
-        let listed = roster.listed.into_iter().map(|one| one.address);
+        let members = roster.listed.into_iter().map(|member| member.address);
         let dialled = &self.dialled;
-        self.owed = listed.filter(|one| !dialled.contains(one)).collect();
-        self.ripe = false;
+        self.undialled = members
+            .filter(|address| !dialled.contains(address))
+            .collect();
+        self.is_due = false;
     }
 
     /// Records an output of the driver.
-    pub(super) fn does(&mut self, output: &Output) {
+    pub(super) fn on_output(&mut self, output: &Output) {
         match output {
             Output::Dial { addresses } => {
                 self.dialled.clone_from(addresses);
-                self.owed.retain(|one| !addresses.contains(one));
+                self.undialled
+                    .retain(|address| !addresses.contains(address));
             }
             Output::Read { .. } => self.failed = None,
-            Output::Effect(Effect::StopEngine) => (self.ends, self.failed) = (true, None),
+            Output::Effect(Effect::StopEngine) => (self.is_stopping, self.failed) = (true, None),
             Output::Stop(_) => {
-                self.owed.clear();
-                (self.ends, self.failed) = (true, None);
+                self.undialled.clear();
+                (self.is_stopping, self.failed) = (true, None);
             }
             _ => {}
         }

@@ -72,7 +72,7 @@ struct Server {
     leaving: bool,
     links: BTreeSet<Identity>,
     generation: Generation,
-    listed: Vec<Identity>,
+    members: Vec<Identity>,
     /// Gossip named a later roster that it has not read yet, so its members are unknown.
     ahead: bool,
     /// The epoch that it believes it holds.
@@ -80,7 +80,7 @@ struct Server {
     /// The version of the challenge that it read last.
     challenge: Option<Version>,
     /// Its store heartbeats in flight. A roster change may add one.
-    pulses: BTreeSet<Ticket>,
+    store_heartbeats: BTreeSet<Ticket>,
     /// It read a challenge, and no store heartbeat has been committed since.
     challenged: bool,
     /// Its read of the cluster's records in flight, and whether a commit completed meanwhile.
@@ -97,7 +97,7 @@ struct Obligation {
     /// It must react with its first input from this time on, by its own clock.
     due: Time,
     /// That input has arrived.
-    ripe: bool,
+    is_due: bool,
 }
 
 /// Why a server must decide on a partition.
@@ -109,20 +109,20 @@ enum Cause {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Reaction {
-    Pulse,
+    StoreHeartbeat,
     Refusal(Identity),
     Answer(Identity),
     /// Gossip to these members.
-    News(BTreeSet<Identity>),
+    Gossip(BTreeSet<Identity>),
     /// A roster or an announcement, due since this time.
     Split(Time, Cause),
 }
 
 impl Reaction {
     /// The broken rule and its description.
-    fn in_words(&self) -> (&'static str, String) {
+    fn describe(&self) -> (&'static str, String) {
         match self {
-            Self::Pulse => (
+            Self::StoreHeartbeat => (
                 "pulse",
                 "read a challenge and has not written its store heartbeat (rule S5)".to_owned(),
             ),
@@ -136,7 +136,7 @@ impl Reaction {
                 "answer",
                 format!("did not answer the seed contact of {peer} (rule F1)"),
             ),
-            Self::News(peers) => (
+            Self::Gossip(peers) => (
                 "news",
                 format!(
                     "has not gossiped a membership change to {} (rule R2)",
@@ -181,7 +181,7 @@ impl Oracle for TimelyReactions {
                 let Some(Some(server)) = self.nodes.get_mut(usize::from(node.0)) else {
                     let driver = self.drivers.get_mut(node);
                     return driver.map_or(Ok(()), |driver| {
-                        driver.told(at, *node, *clock, input, &self.cluster, facts)
+                        driver.on_input(at, *node, *clock, input, &self.cluster, facts)
                     });
                 };
                 server.track_side(*clock, input, facts.last_at_node(*node));
@@ -199,8 +199,8 @@ impl Oracle for TimelyReactions {
                     let text = format!("{} {what}", process.name);
                     return Err(violation(NAME, at, rule, text));
                 }
-                server.calls.told(input);
-                server.told(*clock, input, process, &self.cluster, facts);
+                server.calls.on_input(input);
+                server.on_input(*clock, input, process, &self.cluster, facts);
             }
             Observation::Output { node, output } => {
                 if let Some(Some(server)) = self.nodes.get_mut(usize::from(node.0)) {
@@ -209,9 +209,9 @@ impl Oracle for TimelyReactions {
                         return Err(violation(NAME, at, "outage", text));
                     }
                     let clock = facts.last_at_node(*node).map(|process| process.clock);
-                    server.does(clock.unwrap_or_default(), output, &self.cluster, facts);
+                    server.on_output(clock.unwrap_or_default(), output, &self.cluster, facts);
                 } else if let Some(driver) = self.drivers.get_mut(node) {
-                    driver.does(output);
+                    driver.on_output(output);
                 }
             }
             _ => {}
@@ -235,7 +235,7 @@ fn decision_timeout(facts: &Facts) -> Duration {
 }
 
 /// Whether connectivity has not changed for a while.
-fn is_still(facts: &Facts) -> bool {
+fn is_connectivity_steady(facts: &Facts) -> bool {
     let known = facts
         .times
         .unreachable_after()
@@ -252,8 +252,8 @@ fn runs_true(process: &Process, more: Duration, facts: &Facts) -> bool {
         .unreachable_after()
         .saturating_add(PAUSE)
         .saturating_add(more);
-    let odd = envelope::STOPPED | envelope::CLOCK;
-    facts.envelope.spared(facts.at, span, odd, process.node)
+    let classes = envelope::STOPPED | envelope::CLOCK;
+    facts.envelope.spared(facts.at, span, classes, process.node)
 }
 
 impl Server {
@@ -264,43 +264,43 @@ impl Server {
             return Some(("reads", text.to_owned()));
         }
         for obligation in &mut self.obligations {
-            if obligation.what == Reaction::Pulse && !self.pulses.is_empty() {
+            if obligation.what == Reaction::StoreHeartbeat && !self.store_heartbeats.is_empty() {
                 continue;
             }
-            if obligation.ripe {
+            if obligation.is_due {
                 if matches!(obligation.what, Reaction::Split(..)) {
                     judged!(NAME, "split");
                 }
-                return Some(obligation.what.in_words());
+                return Some(obligation.what.describe());
             }
-            obligation.ripe = clock >= obligation.due;
+            obligation.is_due = clock >= obligation.due;
         }
         None
     }
 
-    fn owes(&mut self, what: Reaction, due: Time, ripe: bool) {
+    fn owes(&mut self, what: Reaction, due: Time, is_due: bool) {
         match what {
-            Reaction::Pulse => judged!(NAME, "pulse"),
+            Reaction::StoreHeartbeat => judged!(NAME, "pulse"),
             Reaction::Refusal(_) => judged!(NAME, "refusal"),
             Reaction::Answer(_) => judged!(NAME, "answer"),
-            Reaction::News(_) => judged!(NAME, "news"),
+            Reaction::Gossip(_) => judged!(NAME, "news"),
             // A fault may still excuse it, so it counts when it ends.
             Reaction::Split(..) => {}
         }
-        self.obligations.push(Obligation { what, due, ripe });
+        self.obligations.push(Obligation { what, due, is_due });
     }
 
-    fn has_news(&mut self, clock: Time) {
-        let known = |one: &&Identity| self.listed.contains(*one);
+    fn owes_gossip(&mut self, clock: Time) {
+        let known = |peer: &&Identity| self.members.contains(*peer);
         let peers: BTreeSet<Identity> = self.links.iter().filter(known).cloned().collect();
         self.obligations
-            .retain(|obligation| !matches!(obligation.what, Reaction::News(_)));
+            .retain(|obligation| !matches!(obligation.what, Reaction::Gossip(_)));
         if !peers.is_empty() && !self.ahead {
-            self.owes(Reaction::News(peers), clock.after(PAUSE), false);
+            self.owes(Reaction::Gossip(peers), clock.after(PAUSE), false);
         }
     }
 
-    fn told(
+    fn on_input(
         &mut self,
         clock: Time,
         input: &Input,
@@ -312,8 +312,8 @@ impl Server {
             Input::Message { from, message } => match message {
                 Message::Contact { .. } => self.owes(Reaction::Answer(from.clone()), clock, true),
                 Message::Join { generation, .. } => {
-                    let member = self.listed.contains(&process.identity) && !self.leaving;
-                    if member && *generation < self.generation && !self.listed.contains(from) {
+                    let member = self.members.contains(&process.identity) && !self.leaving;
+                    if member && *generation < self.generation && !self.members.contains(from) {
                         self.owes(Reaction::Refusal(from.clone()), clock, true);
                     }
                 }
@@ -322,7 +322,7 @@ impl Server {
                     // Its decision would be about an outdated roster.
                     self.cancel_decision();
                     self.obligations
-                        .retain(|obligation| !matches!(obligation.what, Reaction::News(_)));
+                        .retain(|obligation| !matches!(obligation.what, Reaction::Gossip(_)));
                 }
                 _ => {}
             },
@@ -331,13 +331,13 @@ impl Server {
             }
             Input::Link(LinkEvent::Down { peer }) => {
                 self.links.remove(peer);
-                self.told_news(peer);
+                self.gossiped_to(peer);
             }
             Input::Command(Command::Leave) if !self.leaving => {
                 self.leaving = true;
                 self.cancel_decision();
-                if self.listed.contains(&process.identity) {
-                    self.has_news(clock);
+                if self.members.contains(&process.identity) {
+                    self.owes_gossip(clock);
                 }
             }
             Input::StoreChanged(Change::Everything) => {
@@ -349,13 +349,15 @@ impl Server {
                 if self.announcements.answered(clock, *ticket, is_done) {
                     self.owes_decision(clock, Cause::Failed, process, facts);
                 }
-                if self.pulses.remove(ticket) {
+                if self.store_heartbeats.remove(ticket) {
                     self.challenged &= !is_done;
                     let owed = self.obligations.len();
-                    self.obligations.retain(|one| one.what != Reaction::Pulse);
-                    if self.obligations.len() < owed || (self.challenged && self.pulses.is_empty())
+                    self.obligations
+                        .retain(|obligation| obligation.what != Reaction::StoreHeartbeat);
+                    if self.obligations.len() < owed
+                        || (self.challenged && self.store_heartbeats.is_empty())
                     {
-                        self.owes(Reaction::Pulse, clock.after(PAUSE), false);
+                        self.owes(Reaction::StoreHeartbeat, clock.after(PAUSE), false);
                     }
                 }
                 if let Some((_, overtaken)) = &mut self.read {
@@ -385,10 +387,10 @@ impl Server {
             return;
         };
         let challenge: Option<ChallengeRecord> = stored.value.read().ok();
-        let asks = |one: &ChallengeRecord| one.challenger.is_some() && one.epoch == holds;
-        if challenge.is_some_and(|one| asks(&one)) {
+        let asks = |record: &ChallengeRecord| record.challenger.is_some() && record.epoch == holds;
+        if challenge.is_some_and(|record| asks(&record)) {
             self.challenged = true;
-            self.owes(Reaction::Pulse, clock.after(PAUSE), false);
+            self.owes(Reaction::StoreHeartbeat, clock.after(PAUSE), false);
         }
     }
 
@@ -410,11 +412,11 @@ impl Server {
     }
 
     fn owes_decision(&mut self, clock: Time, cause: Cause, process: &Process, facts: &Facts) {
-        let is_member = !self.leaving && self.listed.contains(&process.identity);
+        let is_member = !self.leaving && self.members.contains(&process.identity);
         let may_yield = self.announcements.outranked_in == Some(self.generation);
         let decides = is_member && !self.ahead && !facts.mixed && !may_yield;
         if decides
-            && (cause == Cause::Read || is_still(facts))
+            && (cause == Cause::Read || is_connectivity_steady(facts))
             && runs_true(process, Duration::ZERO, facts)
         {
             self.owes(
@@ -429,8 +431,10 @@ impl Server {
 
     /// A side that has just changed waits until it is steady (R4).
     fn track_side(&mut self, clock: Time, input: &Input, process: Option<&Process>) {
-        if let (Input::Beat(beat), Some(process)) = (input, process)
-            && self.announcements.heartbeat(clock, beat, &process.identity)
+        if let (Input::Beat(heartbeat), Some(process)) = (input, process)
+            && self
+                .announcements
+                .heartbeat(clock, heartbeat, &process.identity)
         {
             self.cancel_decision();
         }
@@ -439,7 +443,7 @@ impl Server {
     fn must_decide(&self) -> bool {
         self.obligations
             .iter()
-            .any(|one| matches!(one.what, Reaction::Split(..)))
+            .any(|obligation| matches!(obligation.what, Reaction::Split(..)))
     }
 
     fn cancel_decision(&mut self) {
@@ -451,35 +455,36 @@ impl Server {
 
     fn drop_decision(&mut self) {
         self.obligations
-            .retain(|one| !matches!(one.what, Reaction::Split(..)));
+            .retain(|obligation| !matches!(obligation.what, Reaction::Split(..)));
     }
 
     /// A change in the unreachable set restarts `stable-after` (R4).
     fn cancel_retry(&mut self) {
-        let waits = |one: &Obligation| matches!(one.what, Reaction::Split(_, Cause::Failed));
+        let waits =
+            |obligation: &Obligation| matches!(obligation.what, Reaction::Split(_, Cause::Failed));
         if self.obligations.iter().any(waits) {
             excused!(NAME, "split");
         }
-        self.obligations.retain(|one| !waits(one));
+        self.obligations.retain(|obligation| !waits(obligation));
     }
 
     /// Extends or cancels the deadline for a decision when a fault intervenes.
     fn extend_deadline(&mut self, process: &Process, facts: &Facts) {
-        let bound = decision_timeout(facts);
-        if !runs_true(process, bound, facts) {
+        let limit = decision_timeout(facts);
+        if !runs_true(process, limit, facts) {
             return self.cancel_decision();
         }
-        if !is_still(facts) {
+        if !is_connectivity_steady(facts) {
             self.cancel_retry();
         }
         for obligation in &mut self.obligations {
             if let Reaction::Split(read, _) = obligation.what {
-                obligation.due = obligation.due.max(read.after(bound));
+                obligation.due = obligation.due.max(read.after(limit));
             }
         }
     }
 
-    fn does(&mut self, clock: Time, output: &Output, cluster: &Key, facts: &Facts) {
+    fn on_output(&mut self, clock: Time, output: &Output, cluster: &Key, facts: &Facts) {
         match output {
             Output::Read { ticket, query } => {
                 self.calls.sends(clock, *ticket);
@@ -495,8 +500,9 @@ impl Server {
                 self.calls.sends(clock, *ticket);
                 let shape = Shape::new(transaction, facts);
                 if shape.puts(Kind::Pulse) {
-                    self.obligations.retain(|one| one.what != Reaction::Pulse);
-                    self.pulses.insert(*ticket);
+                    self.obligations
+                        .retain(|obligation| obligation.what != Reaction::StoreHeartbeat);
+                    self.store_heartbeats.insert(*ticket);
                 }
                 if self.announcements.sends(*ticket, &shape) && self.must_decide() {
                     judged!(NAME, "split");
@@ -505,63 +511,66 @@ impl Server {
             }
             Output::Send { to, message } => match message {
                 Message::ContactAck { .. } | Message::ContactNack { .. } => {
-                    let paid = Reaction::Answer(to.clone());
-                    self.obligations.retain(|one| one.what != paid);
+                    let fulfilled = Reaction::Answer(to.clone());
+                    self.obligations
+                        .retain(|obligation| obligation.what != fulfilled);
                 }
                 Message::JoinRefused { .. } => {
-                    let paid = Reaction::Refusal(to.clone());
-                    self.obligations.retain(|one| one.what != paid);
+                    let fulfilled = Reaction::Refusal(to.clone());
+                    self.obligations
+                        .retain(|obligation| obligation.what != fulfilled);
                 }
-                Message::Gossip { .. } => self.told_news(to),
+                Message::Gossip { .. } => self.gossiped_to(to),
                 _ => {}
             },
-            Output::Event(event) => self.says(clock, event),
+            Output::Event(event) => self.on_event(clock, event),
             _ => {}
         }
     }
 
-    fn told_news(&mut self, peer: &Identity) {
+    fn gossiped_to(&mut self, peer: &Identity) {
         self.obligations
             .retain_mut(|obligation| match &mut obligation.what {
-                Reaction::News(peers) => {
+                Reaction::Gossip(peers) => {
                     peers.remove(peer);
                     !peers.is_empty()
                 }
-                Reaction::Pulse
+                Reaction::StoreHeartbeat
                 | Reaction::Refusal(_)
                 | Reaction::Answer(_)
                 | Reaction::Split(..) => true,
             });
     }
 
-    fn says(&mut self, clock: Time, event: &ClusterEvent) {
-        self.announcements.says(event);
+    fn on_event(&mut self, clock: Time, event: &ClusterEvent) {
+        self.announcements.on_event(event);
         // When one member comes or goes, others may follow.
         let has_changed = matches!(
             event,
             ClusterEvent::Reachable { .. } | ClusterEvent::Unreachable { .. }
         );
-        if self.announcements.hears_all() || has_changed {
+        if self.announcements.reaches_all() || has_changed {
             self.cancel_decision();
         }
         match event {
             ClusterEvent::RosterChanged { generation, listed } => {
                 self.generation = *generation;
-                self.listed.clone_from(listed);
+                self.members.clone_from(listed);
                 self.ahead = false;
                 // Removed members get no more gossip.
-                let gone = self.links.iter().filter(|one| !listed.contains(one));
+                let gone = self.links.iter().filter(|peer| !listed.contains(peer));
                 for gone in gone.cloned().collect::<Vec<_>>() {
-                    self.told_news(&gone);
+                    self.gossiped_to(&gone);
                 }
             }
             ClusterEvent::SingletonMoved { .. } | ClusterEvent::SteppedDown { .. } => {
                 (self.holds, self.challenged) = (None, false);
-                self.obligations.retain(|one| one.what != Reaction::Pulse);
+                self.obligations
+                    .retain(|obligation| obligation.what != Reaction::StoreHeartbeat);
             }
             ClusterEvent::OfficeTaken { epoch, .. } => self.holds = Some(*epoch),
             ClusterEvent::Unreachable { .. } | ClusterEvent::Reachable { .. } => {
-                self.has_news(clock);
+                self.owes_gossip(clock);
             }
             _ => {}
         }

@@ -11,7 +11,7 @@ use doyen_core::time::Time;
 /// The store operations of one server.
 #[derive(Debug, Default)]
 pub(super) struct StoreOperations {
-    under_way: Vec<(Ticket, Time)>,
+    in_flight: Vec<(Ticket, Time)>,
     /// When the latest answered operation was sent.
     answered: Time,
     /// When the operation that just failed was sent.
@@ -20,10 +20,10 @@ pub(super) struct StoreOperations {
 
 impl StoreOperations {
     pub(super) fn sends(&mut self, clock: Time, ticket: Ticket) {
-        self.under_way.push((ticket, clock));
+        self.in_flight.push((ticket, clock));
     }
 
-    pub(super) fn told(&mut self, input: &Input) {
+    pub(super) fn on_input(&mut self, input: &Input) {
         self.failed = None;
         let (ticket, is_answer) = match input {
             Input::Read { ticket, outcome } => {
@@ -38,10 +38,14 @@ impl StoreOperations {
             }
             _ => return,
         };
-        let Some(index) = self.under_way.iter().position(|(one, _)| one == ticket) else {
+        let Some(index) = self
+            .in_flight
+            .iter()
+            .position(|(pending, _)| pending == ticket)
+        else {
             return;
         };
-        let (_, sent) = self.under_way.swap_remove(index);
+        let (_, sent) = self.in_flight.swap_remove(index);
         if is_answer {
             self.answered = self.answered.max(sent);
         } else {
@@ -51,12 +55,12 @@ impl StoreOperations {
 
     /// Describes the violation if `output` reports an outage that a later response disproves.
     pub(super) fn false_outage(&self, output: &Output) -> Option<&'static str> {
-        let away = ClusterEvent::StoreReachable { reachable: false };
-        let says = matches!(output, Output::Event(event) if *event == away);
-        if says {
+        let outage = ClusterEvent::StoreReachable { reachable: false };
+        let reports_outage = matches!(output, Output::Event(event) if *event == outage);
+        if reports_outage {
             judged!(NAME, "outage");
         }
-        (says && self.failed.is_some_and(|sent| sent < self.answered)).then_some(
+        (reports_outage && self.failed.is_some_and(|sent| sent < self.answered)).then_some(
             "reported a store outage for a failed operation, though a later one had succeeded",
         )
     }
@@ -75,13 +79,13 @@ mod tests {
             calls.sends(at(second), Ticket(2));
             let outcome = CommitOutcome::Refused { operation: 0 };
             let ticket = Ticket(2);
-            calls.told(&Input::Committed { ticket, outcome });
+            calls.on_input(&Input::Committed { ticket, outcome });
             let outcome = CommitOutcome::Unknown;
             let ticket = Ticket(1);
-            calls.told(&Input::Committed { ticket, outcome });
-            let away = ClusterEvent::StoreReachable { reachable: false };
-            let said = calls.false_outage(&Output::Event(away));
-            assert_eq!(said.is_none(), good, "{second}");
+            calls.on_input(&Input::Committed { ticket, outcome });
+            let outage = ClusterEvent::StoreReachable { reachable: false };
+            let reported = calls.false_outage(&Output::Event(outage));
+            assert_eq!(reported.is_none(), good, "{second}");
         }
     }
 }

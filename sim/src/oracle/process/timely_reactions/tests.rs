@@ -1,7 +1,7 @@
 //! Tests of `timely_reactions`.
 
 use super::*;
-use crate::oracle::support::history::{History, layout, pulse, server};
+use crate::oracle::support::history::{History, layout, server, store_heartbeat};
 use doyen_core::gossip::Gossip;
 use doyen_core::output::TakenBy;
 use doyen_core::records::singleton::SplitRecord;
@@ -17,8 +17,8 @@ fn cluster_of_three() -> History {
         history.begins(number, 1);
     }
     let first = server(1, 1);
-    history.founds(&first);
-    let listed = (1..=3).map(|one| server(one, 1)).collect();
+    history.bootstraps(&first);
+    let listed = (1..=3).map(|number| server(number, 1)).collect();
     let generation = Generation(3);
     history.event(1, ClusterEvent::RosterChanged { generation, listed });
     let epoch = Epoch(1);
@@ -56,7 +56,9 @@ fn a_holder_answers_every_challenge() {
         asks_to_read(&mut history);
         history.reads(1);
         if raises {
-            let raise = history.fenced().put_any(layout().pulse(), pulse(1, 1));
+            let raise = history
+                .fenced()
+                .put_any(layout().pulse(), store_heartbeat(1, 1));
             history.sends(1, &raise);
         }
         history.wait(1_000).input(1, &Input::Timeout);
@@ -76,7 +78,9 @@ fn an_answer_to_a_challenge_that_was_not_written_is_given_again() {
         history.challenges(&server(2, 1));
         asks_to_read(&mut history);
         history.reads(1);
-        let raise = history.fenced().put_any(layout().pulse(), pulse(1, 1));
+        let raise = history
+            .fenced()
+            .put_any(layout().pulse(), store_heartbeat(1, 1));
         history.sends(1, &raise);
         let ticket = Ticket(1);
         history.input(1, &Input::Committed { ticket, outcome });
@@ -91,7 +95,9 @@ fn an_answer_to_a_challenge_that_was_not_written_is_given_again() {
 #[test]
 fn a_write_of_pulse_in_flight_answers_a_challenge() {
     let mut history = cluster_of_three();
-    let transaction = history.fenced().put_any(layout().pulse(), pulse(1, 1));
+    let transaction = history
+        .fenced()
+        .put_any(layout().pulse(), store_heartbeat(1, 1));
     for ticket in [7, 8].map(Ticket) {
         let transaction = transaction.clone();
         history.output(
@@ -186,11 +192,11 @@ fn a_contact_or_an_old_join_is_answered_in_the_same_step() {
 
 #[test]
 fn a_membership_change_is_gossiped_to_all_soon() {
-    for (told, good) in [(vec![2, 3], true), (vec![2], false)] {
+    for (recipients, good) in [(vec![2, 3], true), (vec![2], false)] {
         let mut history = cluster_of_three();
         let member = server(3, 1);
         history.event(1, ClusterEvent::Unreachable { member });
-        for number in told {
+        for number in recipients {
             let to = server(number, 1);
             let gossip = Default::default();
             let message = Message::Gossip { to, gossip };
@@ -271,12 +277,12 @@ fn later_roster() -> Message {
 
 #[test]
 fn a_resume_an_own_announcement_or_a_later_roster_waives_the_decision() {
-    for why in ["woke", "announced", "told"] {
+    for why in ["resumed", "announced", "later roster"] {
         let mut history = cluster_of_three();
         asks_to_read(&mut history);
         history.reads(1);
         match why {
-            "woke" => drop(history.pauses(1, true).pauses(1, false)),
+            "resumed" => drop(history.pauses(1, true).pauses(1, false)),
             "announced" => {
                 let own = split(&mut history, 1);
                 history.sends(1, &own);
@@ -289,7 +295,7 @@ fn a_resume_an_own_announcement_or_a_later_roster_waives_the_decision() {
         history.writes(&server(2, 1), &other);
         asks_to_read(&mut history);
         history.reads(1);
-        if why == "told" {
+        if why == "later roster" {
             history.input(1, &message(2, later_roster()));
         }
         time_passes(&mut history);
@@ -305,7 +311,7 @@ fn a_driver_dials_every_member_that_it_has_read_of() {
         let addresses = [server(1, 1).address].into();
         history.output(101, &Output::Dial { addresses });
         history.reads(101);
-        let addresses = (1..=last).map(|one| server(one, 1).address).collect();
+        let addresses = (1..=last).map(|number| server(number, 1).address).collect();
         history.output(101, &Output::Dial { addresses });
         for _ in 0..2 {
             history.input(101, &Input::Timeout);

@@ -70,7 +70,7 @@ impl OpenRequest {
         };
         let written = facts.records.jobs.get(job);
         let waits = written.map(|job| at.since(job.since));
-        waits.is_some_and(|waits| waits > wait.saturating_add(room(facts))) && facts.true_times()
+        waits.is_some_and(|waits| waits > wait.saturating_add(slack(facts))) && facts.true_times()
     }
 }
 
@@ -121,7 +121,7 @@ impl Oracle for NoLostRequest {
                 clock,
                 input: Input::Command(command),
             } => {
-                self.bounded(at, *node, facts)?;
+                self.check_limit(at, *node, facts)?;
                 self.takes(at, *node, *clock, command, facts);
                 Ok(())
             }
@@ -156,11 +156,11 @@ impl Oracle for NoLostRequest {
             Observation::Ended { identity, how, .. } => {
                 let by = identity.incarnation;
                 let left = self.held.iter().find(|(_, held)| held.by == by);
-                let in_order = matches!(how, Ended::Stopped(_));
+                let is_graceful = matches!(how, Ended::Stopped(_));
                 ensure!(
                     NAME,
                     at,
-                    !in_order || left.is_none(),
+                    !is_graceful || left.is_none(),
                     "not answered before the end",
                     "{identity} stopped without answering {}",
                     or_none(left.map(|(_, held)| &held.what))
@@ -238,7 +238,7 @@ impl NoLostRequest {
             node,
             by,
             asked: at,
-            due: clock.after(wait).after(room(facts)),
+            due: clock.after(wait).after(slack(facts)),
             then,
             pin,
             what,
@@ -247,15 +247,15 @@ impl NoLostRequest {
     }
 
     /// C6: requests beyond the limit are refused at once.
-    fn bounded(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
+    fn check_limit(&self, at: Time, node: NodeId, facts: &Facts) -> CheckResult {
         let here = self.held.values().filter(|held| held.node == node).count();
-        let most = facts.limits.held_max;
+        let max = facts.limits.held_max;
         ensure!(
             NAME,
             at,
-            here <= most || facts.mixed,
+            here <= max || facts.mixed,
             "holds too many",
-            "{} holds {here} open requests; the limit is {most}",
+            "{} holds {here} open requests; the limit is {max}",
             facts.name_at(node)
         );
         Ok(())
@@ -354,11 +354,11 @@ impl NoLostRequest {
             }
             _ => {}
         }
-        self.calmly(at, name, held, answer, facts)
+        self.check_quiet_period(at, name, held, answer, facts)
     }
 
     /// In a quiet period no answer is "unknown", "expired" or "not ready".
-    fn calmly(
+    fn check_quiet_period(
         &self,
         at: Time,
         name: &str,
@@ -370,16 +370,19 @@ impl NoLostRequest {
         if !facts.calm_for(longest) || facts.mixed || facts.leaves(held.by) {
             return Ok(());
         }
-        let listed = facts
-            .roster()
-            .is_some_and(|roster| roster.listed.iter().any(|one| one.incarnation == held.by));
+        let is_member = facts.roster().is_some_and(|roster| {
+            roster
+                .listed
+                .iter()
+                .any(|member| member.incarnation == held.by)
+        });
         let vague = matches!(answer, Answer::Unknown | Answer::Call(CallOutcome::Expired))
             && !may_time_out_at_quota(facts);
         let refused = matches!(answer, Answer::NotReady { .. });
         ensure!(
             NAME,
             at,
-            !listed || !(vague || refused),
+            !is_member || !(vague || refused),
             "vague in calm",
             "{name} answered {} with \"{}\", though there was no fault for {longest:.3?}",
             held.what,
@@ -454,10 +457,14 @@ fn may_time_out(
     let Some(job) = facts.records.jobs.get(job).map(|job| &job.value) else {
         return Ok(());
     };
-    let restarts = facts.records.contexts.get(&job.context).is_some_and(|one| {
-        let has_policy = one.value.restart_policy().is_some() && !one.value.adhoc;
-        has_policy && one.value.state != ContextState::Stopping
-    });
+    let restarts = facts
+        .records
+        .contexts
+        .get(&job.context)
+        .is_some_and(|context| {
+            let has_policy = context.value.restart_policy().is_some() && !context.value.adhoc;
+            has_policy && context.value.state != ContextState::Stopping
+        });
     let classes = envelope::STORE | envelope::NET | envelope::STOPPED | envelope::CLOCK;
     let span = at.since(held.asked).saturating_add(SLACK);
     let is_spared = facts.envelope.spared(at, span, classes, held.node)
@@ -474,7 +481,7 @@ fn may_time_out(
 }
 
 /// The slack after a request's timeout, for this store's latency.
-fn room(facts: &Facts) -> Duration {
+fn slack(facts: &Facts) -> Duration {
     SLACK.max(facts.times.store_timeout().saturating_mul(3) + SLACK / 2)
 }
 
@@ -482,30 +489,31 @@ fn room(facts: &Facts) -> Duration {
 /// polls, and knows when a poll failed.
 fn looked_since(at: Time, held: &OpenRequest, facts: &Facts) -> Time {
     let classes = envelope::STOPPED | envelope::CLOCK;
-    let room = room(facts);
-    let runs = facts.envelope.spared(at, room * 2, classes, held.node);
+    let slack = slack(facts);
+    let runs = facts.envelope.spared(at, slack * 2, classes, held.node);
     held.asked
-        .max(if runs { at.before(room) } else { Time::ZERO })
+        .max(if runs { at.before(slack) } else { Time::ZERO })
 }
 
 /// Whether a job that was not refused has been recorded since before `before`.
 fn is_there(job: &JobId, before: Time, facts: &Facts) -> bool {
     let live = facts.records.jobs.get(job);
-    let live = live.filter(|one| !matches!(one.value.state, JobState::Refused { .. }));
+    let live = live.filter(|stored| !matches!(stored.value.state, JobState::Refused { .. }));
     let mut found = live.into_iter().chain(facts.records.done.get(job));
-    found.any(|one| one.since < before)
+    found.any(|stored| stored.since < before)
 }
 
 /// Whether a context of this name has run under one driver since before `asked`.
 fn was_there(name: &str, asked: Time, facts: &Facts) -> bool {
     let records = &facts.records;
-    let Some(id) = records.names.get(name).map(|one| &one.value.context) else {
+    let Some(id) = records.names.get(name).map(|record| &record.value.context) else {
         return false;
     };
     let context = records.contexts.get(id);
     let owner = records.owners.get(id);
-    context.is_some_and(|one| one.value.state == ContextState::Running && one.at < asked)
-        && owner.is_some_and(|one| one.value.owner.is_some() && one.at < asked)
+    context
+        .is_some_and(|context| context.value.state == ContextState::Running && context.at < asked)
+        && owner.is_some_and(|owner| owner.value.owner.is_some() && owner.at < asked)
 }
 
 #[cfg(test)]

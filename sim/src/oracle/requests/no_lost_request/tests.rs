@@ -69,7 +69,7 @@ fn cluster() -> History {
 
 #[test]
 fn an_answer_is_what_the_record_says() {
-    for (told, good) in [
+    for (reported, good) in [
         (CallOutcome::ContextNotFound, true),
         (CallOutcome::ContextExists, false),
     ] {
@@ -77,7 +77,7 @@ fn an_answer_is_what_the_record_says() {
         asks(&mut history);
         assert!(!history.is_settled());
         settles(&mut history, CallOutcome::ContextNotFound);
-        answers(&mut history, Answer::Call(told));
+        answers(&mut history, Answer::Call(reported));
         assert_eq!(history.verdict().is_ok(), good);
         assert!(history.is_settled());
     }

@@ -34,9 +34,9 @@ struct Challenge {
 #[derive(Debug, Default)]
 pub(super) struct Knowledge {
     /// The latest heartbeat from each server.
-    pub(super) beats: BTreeMap<Incarnation, Heartbeat>,
+    pub(super) heartbeats: BTreeMap<Incarnation, Heartbeat>,
     /// The last version of `pulse` that it read.
-    pulse: Option<Version>,
+    store_heartbeat: Option<Version>,
     /// When it last learned that the store heartbeat advanced.
     pub(super) moved: Option<Time>,
     /// When the store last answered.
@@ -44,7 +44,7 @@ pub(super) struct Knowledge {
     /// The latest answered operation. The failure of an earlier one is no outage.
     latest: Option<Ticket>,
     /// An operation failed, and the store has not answered for two timeouts.
-    is_cut_off: bool,
+    is_in_outage: bool,
     /// When the store answered again. Store heartbeats cannot be observed during an outage.
     pub(super) back: Option<Time>,
     /// How long it had had the store again when it sent its last roster.
@@ -52,7 +52,7 @@ pub(super) struct Knowledge {
     /// How long it had seen the store heartbeat unchanged then, without the outages.
     pub(super) watched: Option<Duration>,
     /// When it first learned of the current outage, and the sum of outages since `moved`.
-    cut_off_at: Time,
+    outage_began: Time,
     outages: Duration,
     challenge: Option<Challenge>,
 }
@@ -62,7 +62,7 @@ impl Knowledge {
     pub(super) fn input(&mut self, clock: Time, input: &Input, facts: &Facts) {
         let times = &facts.times;
         match input {
-            Input::Beat(beat) => self.beat(clock, beat),
+            Input::Beat(heartbeat) => self.on_heartbeat(clock, heartbeat),
             Input::StoreChanged(Change::Record(key)) if names(key, Kind::Pulse, "pulse") => {
                 (self.moved, self.outages) = (Some(clock), Duration::ZERO);
             }
@@ -93,19 +93,22 @@ impl Knowledge {
     }
 
     /// Whether no later heartbeat of its sender has arrived.
-    pub(super) fn is_new(&self, beat: &Beat) -> bool {
-        let last = self.beats.get(&beat.from.incarnation);
-        last.is_none_or(|last| last.sequence < beat.sequence)
+    pub(super) fn is_new(&self, heartbeat: &Beat) -> bool {
+        let last = self.heartbeats.get(&heartbeat.from.incarnation);
+        last.is_none_or(|last| last.sequence < heartbeat.sequence)
     }
 
-    fn beat(&mut self, clock: Time, beat: &Beat) {
+    fn on_heartbeat(&mut self, clock: Time, heartbeat: &Beat) {
         let new = Heartbeat {
-            sequence: beat.sequence,
+            sequence: heartbeat.sequence,
             at: clock,
-            vacant: beat.vacant,
-            store_age: beat.store_age_ms,
+            vacant: heartbeat.vacant,
+            store_age: heartbeat.store_age_ms,
         };
-        let last = self.beats.entry(beat.from.incarnation).or_insert(new);
+        let last = self
+            .heartbeats
+            .entry(heartbeat.from.incarnation)
+            .or_insert(new);
         if last.sequence < new.sequence {
             *last = new;
         }
@@ -115,25 +118,25 @@ impl Knowledge {
     fn called(&mut self, clock: Time, ticket: Ticket, answers: bool, times: &Times) {
         if !answers {
             let silent = clock.since(self.answered);
-            if !self.is_cut_off {
-                self.cut_off_at = clock;
+            if !self.is_in_outage {
+                self.outage_began = clock;
             }
-            self.is_cut_off |=
+            self.is_in_outage |=
                 Some(ticket) >= self.latest && silent > times.store_timeout().saturating_mul(2);
             return;
         }
         self.answered = clock;
         self.latest = self.latest.max(Some(ticket));
-        if std::mem::take(&mut self.is_cut_off) {
+        if std::mem::take(&mut self.is_in_outage) {
             self.back = Some(clock);
-            self.outages += clock.since(self.cut_off_at.max(self.moved.unwrap_or_default()));
+            self.outages += clock.since(self.outage_began.max(self.moved.unwrap_or_default()));
         }
     }
 
     /// Records a read, which may include `pulse`.
-    fn reads(&mut self, clock: Time, pulse: Option<&Stored>) {
-        if let Some(pulse) = pulse
-            && self.pulse.replace(pulse.version) != Some(pulse.version)
+    fn reads(&mut self, clock: Time, stored: Option<&Stored>) {
+        if let Some(stored) = stored
+            && self.store_heartbeat.replace(stored.version) != Some(stored.version)
         {
             (self.moved, self.outages) = (Some(clock), Duration::ZERO);
         }
@@ -181,7 +184,11 @@ impl Knowledge {
 
     /// Records that one of its transactions committed.
     fn stored(&mut self, clock: Time, ticket: Ticket) {
-        if let Some(challenge) = self.challenge.as_mut().filter(|one| one.ticket == ticket) {
+        if let Some(challenge) = self
+            .challenge
+            .as_mut()
+            .filter(|challenge| challenge.ticket == ticket)
+        {
             challenge.answered = Some(clock);
         }
     }

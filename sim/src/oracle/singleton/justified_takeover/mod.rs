@@ -45,11 +45,11 @@ pub(crate) struct JustifiedTakeover {
     /// Pairs of a server and a member that it had proof of death for.
     proofs: BTreeSet<(Incarnation, Incarnation)>,
     /// Those pairs in which the member turned out to be alive.
-    turned_out: BTreeSet<(Incarnation, Incarnation)>,
+    refuted: BTreeSet<(Incarnation, Incarnation)>,
     /// The times of each server's first and last challenge in the current epoch.
     challenges: BTreeMap<Incarnation, (Time, Time)>,
     /// What each incarnation has learned about the holder.
-    told: BTreeMap<Incarnation, Knowledge>,
+    knowledge: BTreeMap<Incarnation, Knowledge>,
 }
 
 impl Oracle for JustifiedTakeover {
@@ -58,8 +58,8 @@ impl Oracle for JustifiedTakeover {
     }
 
     fn listens(&self) -> u32 {
-        let told = kinds::BEAT | kinds::SNAPSHOT | kinds::CHANGED | kinds::COMMITTED;
-        told | kinds::STORE | kinds::EVENT | kinds::COMMIT
+        let inputs = kinds::HEARTBEAT | kinds::SNAPSHOT | kinds::CHANGED | kinds::COMMITTED;
+        inputs | kinds::STORE | kinds::EVENT | kinds::COMMIT
     }
 
     fn seen(&mut self, at: Time, observation: &Observation<'_>, facts: &Facts) -> CheckResult {
@@ -86,13 +86,13 @@ impl Oracle for JustifiedTakeover {
 
 impl JustifiedTakeover {
     fn input(&mut self, me: Incarnation, clock: Time, input: &Input, facts: &Facts) {
-        let knowledge = self.told.entry(me).or_default();
+        let knowledge = self.knowledge.entry(me).or_default();
         // A heartbeat that a later one has overtaken was sent before the proof, and shows nothing.
-        if let Input::Beat(beat) = input
-            && self.proofs.contains(&(me, beat.from.incarnation))
-            && knowledge.is_new(beat)
+        if let Input::Beat(heartbeat) = input
+            && self.proofs.contains(&(me, heartbeat.from.incarnation))
+            && knowledge.is_new(heartbeat)
         {
-            self.turned_out.insert((me, beat.from.incarnation));
+            self.refuted.insert((me, heartbeat.from.incarnation));
         }
         knowledge.input(clock, input, facts);
     }
@@ -108,7 +108,10 @@ impl JustifiedTakeover {
         let Some(process) = facts.at_node(node) else {
             return Ok(());
         };
-        let told = self.told.entry(process.identity.incarnation).or_default();
+        let knowledge = self
+            .knowledge
+            .entry(process.identity.incarnation)
+            .or_default();
         let shape = Shape::new(transaction, facts);
         if facts.mixed {
             if claims_by_challenge(&shape) {
@@ -119,7 +122,7 @@ impl JustifiedTakeover {
         if claims_by_challenge(&shape) {
             judged!(NAME, "hasty claim");
         }
-        match told.sends(process.clock, ticket, &shape, &facts.times) {
+        match knowledge.sends(process.clock, ticket, &shape, &facts.times) {
             Some(what) => Err(violation(
                 NAME,
                 at,
@@ -159,7 +162,7 @@ impl JustifiedTakeover {
                 ensure!(
                     NAME,
                     at,
-                    !self.turned_out.contains(&pair),
+                    !self.refuted.contains(&pair),
                     "proof twice",
                     "{} treats {member} as proved dead again, after the first proof turned out \
                      wrong (rule S4)",
@@ -171,33 +174,34 @@ impl JustifiedTakeover {
                 let times = &facts.times;
                 let nothing = Knowledge::default();
                 let me = process.identity.incarnation;
-                let told = self.told.get(&me).unwrap_or(&nothing);
-                let beat = told.beats.get(&member.incarnation);
-                let vacant = beat.is_some_and(|beat| beat.vacant);
-                let heard = beat.map(|beat| process.clock.since(beat.at));
-                let moved = told.moved.map(|at| process.clock.since(at));
-                let turn = self.turn(process, member, told, facts);
+                let knowledge = self.knowledge.get(&me).unwrap_or(&nothing);
+                let heartbeat = knowledge.heartbeats.get(&member.incarnation);
+                let vacant = heartbeat.is_some_and(|heartbeat| heartbeat.vacant);
+                let silence = heartbeat.map(|heartbeat| process.clock.since(heartbeat.at));
+                let moved = knowledge.moved.map(|at| process.clock.since(at));
+                let turn = self.turn(process, member, knowledge, facts);
                 let after = |span| percent(span, 95).saturating_add(turn);
-                let silent = heard.is_none_or(|heard| heard >= after(times.challenge_after()));
+                let silent =
+                    silence.is_none_or(|silence| silence >= after(times.challenge_after()));
                 // Outages restart the wait, but not for ever (S6).
                 let restarts =
-                    told.unchanged_for(process.clock) < Some(after(times.hung_after * 4));
-                let back = told
+                    knowledge.unchanged_for(process.clock) < Some(after(times.hung_after * 4));
+                let back = knowledge
                     .back
                     .filter(|_| restarts)
                     .map(|at| process.clock.since(at));
-                let still = moved.is_none_or(|moved| moved >= after(times.hung_after))
+                let has_stalled = moved.is_none_or(|moved| moved >= after(times.hung_after))
                     && back.is_none_or(|back| back >= after(times.hung_after));
                 ensure_unless!(
                     facts.mixed,
                     NAME,
                     at,
-                    silent || still || vacant,
+                    silent || has_stalled || vacant,
                     "hasty challenge",
                     "{} challenged the holder {member} too soon (last heartbeat: {}; last store \
                      heartbeat: {}; end of the last store outage: {})",
                     process.name,
-                    ago(heard),
+                    ago(silence),
                     ago(moved),
                     ago(back)
                 );
@@ -213,31 +217,33 @@ impl JustifiedTakeover {
         &self,
         process: &Process,
         holder: &Identity,
-        told: &Knowledge,
+        knowledge: &Knowledge,
         facts: &Facts,
     ) -> Duration {
         let cluster = facts.records.cluster.as_ref();
-        let settled = cluster.filter(|one| facts.at.since(one.at) > SOUND);
-        let listed = settled.map_or(&[][..], |one| one.value.roster.listed.as_slice());
-        if listed.len() > facts.limits.monitored_by.saturating_add(1) || refuses(facts) {
+        let settled = cluster.filter(|cluster| facts.at.since(cluster.at) > SOUND);
+        let members = settled.map_or(&[][..], |cluster| cluster.value.roster.listed.as_slice());
+        if members.len() > facts.limits.monitored_by.saturating_add(1) || refuses(facts) {
             return Duration::ZERO;
         }
         let fresh = facts.times.unreachable_after() / 3;
-        let surely = |one: &&Identity| {
-            let beat = told.beats.get(&one.incarnation);
+        let is_available = |member: &&Identity| {
+            let heartbeat = knowledge.heartbeats.get(&member.incarnation);
             // It may have proof that a dead one is dead.
             let is_alive = facts
-                .process(one.incarnation)
+                .process(member.incarnation)
                 .is_some_and(Process::is_alive);
-            *one != holder
+            *member != holder
                 && is_alive
-                && !facts.leaves(one.incarnation)
-                && beat.is_some_and(|beat| {
-                    process.clock.since(beat.at) < fresh && beat.store_age < 600
+                && !facts.leaves(member.incarnation)
+                && heartbeat.is_some_and(|heartbeat| {
+                    process.clock.since(heartbeat.at) < fresh && heartbeat.store_age < 600
                 })
         };
-        let older = listed.iter().take_while(|one| **one != process.identity);
-        let older = u32::try_from(older.filter(surely).count()).unwrap_or_default();
+        let older = members
+            .iter()
+            .take_while(|member| **member != process.identity);
+        let older = u32::try_from(older.filter(is_available).count()).unwrap_or_default();
         percent(facts.times.candidate_delay().saturating_mul(older), 90)
     }
 
@@ -271,10 +277,10 @@ impl JustifiedTakeover {
             .records
             .singleton
             .as_ref()
-            .map_or(Epoch(0), |one| one.value.epoch);
-        let fits = step
-            .now()
-            .is_some_and(|one| one.epoch == epoch && one.challenger.as_ref() == Some(by));
+            .map_or(Epoch(0), |tenure| tenure.value.epoch);
+        let fits = step.now().is_some_and(|challenge| {
+            challenge.epoch == epoch && challenge.challenger.as_ref() == Some(by)
+        });
         ensure!(
             NAME,
             at,
@@ -346,7 +352,7 @@ impl JustifiedTakeover {
             _ => None,
         });
         if let Some(step) = cluster {
-            let old_roster = step.was().map_or(&nobody, |one| &one.roster);
+            let old_roster = step.was().map_or(&nobody, |cluster| &cluster.roster);
             return self.with_roster(at, by, old_roster, roster, facts);
         }
         self.keeps(at, old, by, facts)?;
@@ -363,7 +369,7 @@ impl JustifiedTakeover {
         facts: &Facts,
     ) -> CheckResult {
         let split = old.lists(by);
-        let alone = old.listed.iter().all(|one| one.address == by.address);
+        let alone = old.listed.iter().all(|member| member.address == by.address);
         if split || alone {
             return Ok(());
         }
@@ -385,11 +391,15 @@ impl JustifiedTakeover {
         let wait = times
             .rebootstrap_after()
             .saturating_add(times.bootstrap_delay().saturating_mul(turn));
-        let looked = process.map_or(Duration::MAX, |process| at.since(process.began));
-        let told = self.told.get(&by.incarnation);
-        let looked = looked.min(told.and_then(|told| told.watched).unwrap_or(looked));
-        let had_store = told.and_then(|told| told.had_store);
-        let is_overdue = looked >= percent(wait + times.rebootstrap_after() * 3, 98);
+        let watched = process.map_or(Duration::MAX, |process| at.since(process.began));
+        let knowledge = self.knowledge.get(&by.incarnation);
+        let watched = watched.min(
+            knowledge
+                .and_then(|knowledge| knowledge.watched)
+                .unwrap_or(watched),
+        );
+        let had_store = knowledge.and_then(|knowledge| knowledge.had_store);
+        let is_overdue = watched >= percent(wait + times.rebootstrap_after() * 3, 98);
         let reconnects = if is_overdue {
             times.store_heartbeat_interval()
         } else {
@@ -407,26 +417,26 @@ impl JustifiedTakeover {
         ensure!(
             NAME,
             at,
-            looked >= percent(wait, 98),
+            watched >= percent(wait, 98),
             "founded too soon",
-            "{name} bootstrapped the cluster again as generation {} after {looked:.3?} with the \
+            "{name} bootstrapped the cluster again as generation {} after {watched:.3?} with the \
              store, before its turn at {wait:.3?}",
             new.generation
         );
         // This commit writes a store heartbeat itself, guarded by the version that was observed.
-        let still = facts.changes.iter().find_map(|change| match change {
-            Change::Pulse(step) => step.before.as_ref().map(|pulse| at.since(pulse.at)),
+        let stalled = facts.changes.iter().find_map(|change| match change {
+            Change::Pulse(step) => step.before.as_ref().map(|stored| at.since(stored.at)),
             _ => None,
         });
         ensure!(
             NAME,
             at,
-            still.is_none_or(|still| still >= percent(wait, 90)),
+            stalled.is_none_or(|stalled| stalled >= percent(wait, 90)),
             "founded over a pulse",
             "{name} bootstrapped the cluster again as generation {}, though the store heartbeat \
              advanced {}",
             new.generation,
-            ago(still)
+            ago(stalled)
         );
         Ok(())
     }
@@ -447,7 +457,11 @@ impl JustifiedTakeover {
                 .roster()
                 .is_some_and(|roster| roster.lists(&old.holder));
         // A clock jump shortens the wait for the holder's answer.
-        let is_true = |one: &Process| facts.envelope.spared(at, SOUND, envelope::CLOCK, one.node);
+        let is_true = |taker: &Process| {
+            facts
+                .envelope
+                .spared(at, SOUND, envelope::CLOCK, taker.node)
+        };
         let waited = facts.process(by.incarnation).is_none_or(is_true);
         ensure_unless!(
             !sound || !waited || refuses(facts),
@@ -493,14 +507,14 @@ impl JustifiedTakeover {
             "answer ignored",
             "{name} took the singleton after a challenge without guarding `pulse` (rule S5)"
         );
-        let raised = facts.changes.iter().find_map(|change| match change {
-            Change::Pulse(step) => step.before.as_ref().map(|pulse| pulse.at),
+        let answered = facts.changes.iter().find_map(|change| match change {
+            Change::Pulse(step) => step.before.as_ref().map(|stored| stored.at),
             _ => None,
         });
         ensure!(
             NAME,
             at,
-            raised.is_none_or(|raised| raised <= *challenged),
+            answered.is_none_or(|answered| answered <= *challenged),
             "answer ignored",
             "{name} took the singleton, though the holder answered its challenge of {challenged}"
         );

@@ -1,7 +1,9 @@
 //! Tests of `justified_takeover`.
 
 use super::*;
-use crate::oracle::support::history::{History, cluster, layout, office, pulse, server};
+use crate::oracle::support::history::{
+    History, cluster, layout, server, singleton_record, store_heartbeat,
+};
 use crate::schedule::model::Target;
 use doyen_core::input::Command;
 use doyen_core::records::cluster::Generation;
@@ -25,7 +27,7 @@ fn rule(history: &mut History) -> String {
         .to_owned()
 }
 
-fn beat(vacant: bool) -> Input {
+fn heartbeat(vacant: bool) -> Input {
     Input::Beat(Beat {
         from: server(1, 1),
         sequence: 1,
@@ -56,9 +58,9 @@ fn claims_guarded(history: &mut History, by: &Identity) {
     let cluster = history.version_of_cluster();
     let claim = history
         .transaction()
-        .put(layout().singleton(), office(2, by), versions.0)
+        .put(layout().singleton(), singleton_record(2, by), versions.0)
         .check(cluster_key(), cluster)
-        .put(layout().pulse(), pulse(2, 0), versions.1);
+        .put(layout().pulse(), store_heartbeat(2, 0), versions.1);
     history.writes(by, &claim);
 }
 
@@ -99,7 +101,7 @@ fn a_vacant_holder_is_challenged_at_once_and_loses_it_unanswered() {
     ] {
         let mut history = history();
         history.wait(10_000).reads(2).fault(0, true, &[1]);
-        history.input(2, &beat(vacant));
+        history.input(2, &heartbeat(vacant));
         if challenges {
             let member = member.clone();
             history.event(2, ClusterEvent::Challenged { member });
@@ -107,7 +109,10 @@ fn a_vacant_holder_is_challenged_at_once_and_loses_it_unanswered() {
         }
         history.wait(300);
         claims_guarded(&mut history, &two);
-        let found = history.verdict().err().map(|one| one.fingerprint);
+        let found = history
+            .verdict()
+            .err()
+            .map(|violation| violation.fingerprint);
         assert_eq!(found.as_deref(), rule);
     }
 }
@@ -148,7 +153,7 @@ fn a_healthy_holder_keeps_the_singleton() {
 fn a_challenge_follows_silence_and_proof_follows_death() {
     let member = server(1, 1);
     // How long before the challenge it saw the store heartbeat advance, and had a heartbeat.
-    for (pulse_told, heard, good) in [
+    for (stalled, silent, good) in [
         (300, 300, false),
         (800, 800, true),
         (5_100, 300, true),
@@ -156,20 +161,20 @@ fn a_challenge_follows_silence_and_proof_follows_death() {
         (9_000, 0, true),
     ] {
         let mut history = history();
-        history.wait(10_000).reads(2).wait(pulse_told - heard);
+        history.wait(10_000).reads(2).wait(stalled - silent);
         let version = history.facts.records.singleton.as_ref().unwrap().version;
         let raise = history
             .transaction()
             .check(layout().singleton(), version)
-            .put_any(layout().pulse(), pulse(1, 1));
+            .put_any(layout().pulse(), store_heartbeat(1, 1));
         history.writes(&member, &raise);
         history
-            .input(2, &beat(false))
-            .wait(heard)
+            .input(2, &heartbeat(false))
+            .wait(silent)
             .input(2, &Input::Timeout);
         let member = member.clone();
         history.event(2, ClusterEvent::Challenged { member });
-        assert_eq!(history.verdict().is_ok(), good, "{pulse_told} {heard} ms");
+        assert_eq!(history.verdict().is_ok(), good, "{stalled} {silent} ms");
     }
     let mut history = history();
     proof(&mut history);
@@ -183,7 +188,7 @@ fn a_store_outage_does_not_count_as_a_stalled_pulse() {
         let mut history = history();
         history.wait(10_000).reads(2).wait(8_000);
         comes_back_to_the_store(&mut history);
-        history.wait(since).input(2, &beat(false));
+        history.wait(since).input(2, &heartbeat(false));
         let member = member.clone();
         history.event(2, ClusterEvent::Challenged { member });
         assert_eq!(history.verdict().is_ok(), good, "{since} ms");
@@ -192,14 +197,14 @@ fn a_store_outage_does_not_count_as_a_stalled_pulse() {
 
 #[test]
 fn only_a_leaving_holder_hands_over() {
-    let one = server(1, 1);
+    let first = server(1, 1);
     let two = server(2, 1);
     for leaves in [false, true] {
         let mut history = history();
         if leaves {
             history.input(1, &Input::Command(Command::Leave));
         }
-        history.claims(&one, &two);
+        history.claims(&first, &two);
         assert_eq!(history.verdict().is_ok(), leaves);
     }
 }
@@ -230,12 +235,16 @@ fn a_cluster_is_bootstrapped_again_only_over_a_stalled_pulse() {
             listed: vec![fresh.clone()],
         };
         let version = history.version_of_cluster();
-        let refound = history
+        let rebootstrap = history
             .transaction()
             .put(cluster_key(), cluster(roster), version)
-            .put(layout().singleton(), office(2, &fresh), versions.0)
-            .put(layout().pulse(), pulse(2, 0), versions.1);
-        history.writes(&fresh, &refound);
+            .put(
+                layout().singleton(),
+                singleton_record(2, &fresh),
+                versions.0,
+            )
+            .put(layout().pulse(), store_heartbeat(2, 0), versions.1);
+        history.writes(&fresh, &rebootstrap);
         assert_eq!(history.verdict().is_ok(), good, "{millis} ms, {is_cut_off}");
     }
 }
@@ -261,8 +270,8 @@ fn a_claim_waits_for_three_times_as_long_as_the_challenge_took() {
         // The input that wakes it to claim.
         history.wait(waits).input(2, &Input::Timeout);
         let claim = history.transaction();
-        let claim = claim.put_any(layout().singleton(), office(2, &server(2, 1)));
-        let claim = claim.put(layout().pulse(), pulse(2, 0), Version(0));
+        let claim = claim.put_any(layout().singleton(), singleton_record(2, &server(2, 1)));
+        let claim = claim.put(layout().pulse(), store_heartbeat(2, 0), Version(0));
         history.sends(2, &claim);
         let found = history.verdict();
         assert_eq!(found.is_ok(), good, "{took} {waits}: {found:?}");

@@ -69,7 +69,7 @@ fn taken(at: Time, written: &Written<'_>, shape: &Shape<'_>, facts: &Facts) -> C
         return Ok(());
     };
     let owner: Option<OwnerRecord> = shape.content(Kind::Owner);
-    if let Some(owner) = owner.filter(|one| one.owner.is_some()) {
+    if let Some(owner) = owner.filter(|record| record.owner.is_some()) {
         ensure!(
             NAME,
             at,
@@ -92,8 +92,8 @@ fn roster(written: &Written<'_>, shape: &Shape<'_>, facts: &Facts) -> Broken {
     })?;
     let before = &step.was()?.roster;
     let after = &step.now()?.roster;
-    let leaves_out = before.listed.iter().any(|one| !after.lists(one));
-    if leaves_out && !shape.guards(Kind::Singleton) {
+    let removes_member = before.listed.iter().any(|member| !after.lists(member));
+    if removes_member && !shape.guards(Kind::Singleton) {
         return Some((
             "leaves out",
             "removed a member without guarding `singleton` (rule R5)",
@@ -131,8 +131,8 @@ fn records(shape: &Shape<'_>) -> Broken {
     }
     let owner: Option<OwnerRecord> = shape.content(Kind::Owner);
     let context: Option<ContextRecord> = shape.content(Kind::Context);
-    let ends = owner.is_some_and(|one| one.owner.is_none())
-        && context.is_some_and(|one| one.ending.is_some() || one.intent.is_none());
+    let ends = owner.is_some_and(|record| record.owner.is_none())
+        && context.is_some_and(|context| context.ending.is_some() || context.intent.is_none());
     (ends && !shape.guards(Kind::Life)).then_some((
         "life",
         "ended an attempt without guarding its driver status (rule E8)",

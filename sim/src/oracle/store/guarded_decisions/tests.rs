@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::oracle::support::history::{
-    History, call_record, cluster, context_record, driver, layout, office, owner, pulse, server,
+    History, call_record, cluster, context_record, driver, layout, owner, server, singleton_record,
+    store_heartbeat,
 };
 use doyen_core::identity::{CallId, ContextId, Identity};
 use doyen_core::records::cluster::{Generation, Roster};
@@ -30,7 +31,10 @@ fn judged(by: &Identity, transaction: impl Fn(&History) -> Transaction) -> Optio
     history.launches(1, "a", 1, 1);
     let transaction = transaction(&history);
     history.commits(by, &transaction);
-    history.verdict().err().map(|one| one.fingerprint)
+    history
+        .verdict()
+        .err()
+        .map(|violation| violation.fingerprint)
 }
 
 fn broken(rule: &str) -> Option<String> {
@@ -53,13 +57,15 @@ fn a_new_bootstrap_guards_pulse() {
     let newcomer = server(2, 2);
     let next = roster_of(vec![newcomer.clone()]);
     let taken = |history: &History| {
-        let epoch = office(2, &newcomer);
+        let epoch = singleton_record(2, &newcomer);
         bare()
             .put(cluster_key(), next.clone(), history.version_of_cluster())
             .put(layout().singleton(), epoch, Version(0))
     };
-    let without = |history: &History| taken(history).put_any(layout().pulse(), pulse(2, 0));
-    let with = |history: &History| taken(history).put(layout().pulse(), pulse(2, 0), Version(0));
+    let without =
+        |history: &History| taken(history).put_any(layout().pulse(), store_heartbeat(2, 0));
+    let with =
+        |history: &History| taken(history).put(layout().pulse(), store_heartbeat(2, 0), Version(0));
     assert_eq!(judged(&newcomer, without), broken("founding anew"));
     assert_eq!(judged(&newcomer, with), None);
 }

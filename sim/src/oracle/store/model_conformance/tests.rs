@@ -78,7 +78,7 @@ fn real_transactions_conform() {
 #[test]
 fn edited_transactions_do_not() {
     let without_checks: Edit = |all| all.retain(|it| !matches!(it, Operation::Check { .. }));
-    let without_pulse: Edit =
+    let without_heartbeat: Edit =
         |all| all.retain(|it| !matches!(it, Operation::Put { version: None, .. }));
     let twice: Edit = |all| all.extend(all.first().cloned());
     let deleting: Edit = |all| {
@@ -94,7 +94,7 @@ fn edited_transactions_do_not() {
     };
     for (edit, check) in [
         (without_checks, "guards"),
-        (without_pulse, "writes"),
+        (without_heartbeat, "writes"),
         (twice, "no such step"),
         (deleting, "no such step"),
         (from_the_future, "no such step"),

@@ -85,7 +85,9 @@ impl Oracle for StoreDamage {
 
     fn listens(&self) -> u32 {
         match self.is_expected {
-            true => !(kinds::BEAT | kinds::MESSAGE | kinds::TIMEOUT | kinds::SEND | kinds::PLAN),
+            true => {
+                !(kinds::HEARTBEAT | kinds::MESSAGE | kinds::TIMEOUT | kinds::SEND | kinds::PLAN)
+            }
             false => kinds::LIFECYCLE | kinds::EVENT | kinds::STOP,
         }
     }

@@ -245,11 +245,11 @@ impl Server {
             .records
             .iter()
             .filter(|(key, _)| five.contains(&kind(key)));
-        let passes_pulse = records.clone().any(|(key, stored)| {
+        let is_outdated = records.clone().any(|(key, stored)| {
             let known = self.known.get(key).filter(|_| kind(key) == Kind::Pulse);
             known.is_some_and(|known| known.version < stored.version)
         });
-        if passes_pulse && !self.has_confirmed {
+        if is_outdated && !self.has_confirmed {
             // The site has moved on while it was stopped (F9).
             self.known.retain(|key, _| kind(key) == Kind::Pulse);
         }

@@ -1,7 +1,9 @@
 //! A failing history for each check of `store_damage`.
 
 use super::*;
-use crate::oracle::support::history::{History, job_record, layout, member, pulse, server, view};
+use crate::oracle::support::history::{
+    History, job_record, layout, member, server, store_heartbeat, view,
+};
 use crate::schedule::model::At;
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::PerformedEffect;
@@ -102,7 +104,7 @@ fn a_server_that_remembers_a_cluster_bootstraps_no_other_beside_it() {
     let loss = history.transaction().delete_any(cluster_key());
     history.store.commit(&loss, Stamp(1));
     write(&mut history, |next| {
-        next.put_any(layout().pulse(), pulse(1, 9))
+        next.put_any(layout().pulse(), store_heartbeat(1, 9))
     });
     let bootstrap = history.transaction().create(cluster_key(), "{}".into());
     assert!(history.sends(3, &bootstrap).verdict().is_ok());
@@ -126,7 +128,7 @@ fn the_damaged_cluster_writes_neither_after_its_seal_nor_over_its_successor() {
     let old = history.store.get(&cluster_key()).unwrap().value.clone();
     write(&mut history, |seal| seal.delete_any(layout().singleton()));
     write(&mut history, |late| {
-        late.put_any(layout().pulse(), pulse(1, 9))
+        late.put_any(layout().pulse(), store_heartbeat(1, 9))
     });
     assert_eq!(history.fails(), "store_damage/fence");
     let mut history = repaired();

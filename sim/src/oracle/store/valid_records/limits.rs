@@ -45,8 +45,8 @@ pub(super) fn kept(at: Time, by: &Process, facts: &Facts) -> Result<(), BrokenRu
     }
     let open = known(records.calls.values(), at, span);
     // A new holder decides all waiting operations at once, so the others may be settled later.
-    let office = records.singleton.as_ref();
-    let is_new = office.is_none_or(|office| at.since(office.at) <= span);
+    let tenure = records.singleton.as_ref();
+    let is_new = tenure.is_none_or(|tenure| at.since(tenure.at) <= span);
     if accepts && !is_new && open > limits.calls_max {
         let max = limits.calls_max;
         let text = format!("an operation was accepted while {open} are open; the limit is {max}");
@@ -61,7 +61,9 @@ fn known<'a, T: 'a>(
     at: Time,
     span: Duration,
 ) -> usize {
-    records.filter(|one| at.since(one.since) > span).count()
+    records
+        .filter(|stored| at.since(stored.since) > span)
+        .count()
 }
 
 /// The holder lists the newest records with every store heartbeat, and follows an accepted

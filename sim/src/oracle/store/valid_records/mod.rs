@@ -82,16 +82,16 @@ impl ValidRecords {
                 Change::Damaged(key, why) => {
                     return Err(("damaged", format!("`{key}` cannot be read: {why}")));
                 }
-                Change::Pulse(step) => pulse(step, records)?,
+                Change::Pulse(step) => store_heartbeat(step, records)?,
                 Change::Challenge(step) => {
                     let epochs = (
-                        step.was().map(|one| one.epoch),
-                        step.now().map(|one| one.epoch),
+                        step.was().map(|challenge| challenge.epoch),
+                        step.now().map(|challenge| challenge.epoch),
                     );
                     rises("challenge", "its epoch", epochs)?;
                 }
                 Change::Split(step) => {
-                    let of = |one: &doyen_core::records::singleton::SplitRecord| one.generation;
+                    let of = |split: &doyen_core::records::singleton::SplitRecord| split.generation;
                     let both = (step.was().map(of), step.now().map(of));
                     rises("split", "its generation", both)?;
                 }
@@ -159,19 +159,19 @@ impl ValidRecords {
             CallOutcome::ContextCreated { context } => records
                 .contexts
                 .get(context)
-                .is_some_and(|one| one.value.state == ContextState::Running),
+                .is_some_and(|stored| stored.value.state == ContextState::Running),
             CallOutcome::ContextStopped { context } => records.ended.contains_key(context),
             // A context whose creation failed never runs: it has ended, or can only end.
             CallOutcome::ContextFailed { context, .. } => {
                 let live = records.contexts.get(context);
                 records.ended.contains_key(context)
-                    || live.is_some_and(|one| one.value.state == ContextState::Stopping)
+                    || live.is_some_and(|stored| stored.value.state == ContextState::Stopping)
             }
             CallOutcome::StopInProgress { context } => records.contexts.contains_key(context),
             CallOutcome::ContextExists => records.names.contains_key(new.operation.context_name()),
             CallOutcome::ContextNotFound => {
                 let named = records.names.get(new.operation.context_name());
-                named.is_none_or(|one| new.pin().is_some_and(|pin| pin != one.value.context))
+                named.is_none_or(|name| new.pin().is_some_and(|pin| pin != name.value.context))
             }
             CallOutcome::TooMany { .. } | CallOutcome::Expired => true,
         };
@@ -239,25 +239,29 @@ fn rises<T: PartialOrd + Copy + std::fmt::Display>(
     })
 }
 
-fn pulse(
+fn store_heartbeat(
     step: &Transition<doyen_core::records::singleton::PulseRecord>,
     records: &Records,
 ) -> Result<(), BrokenRule> {
     // Its count may go back: a commit whose response was lost may arrive late.
-    let of = |one: &doyen_core::records::singleton::PulseRecord| one.epoch;
+    let of = |record: &doyen_core::records::singleton::PulseRecord| record.epoch;
     let both = (step.was().map(of), step.now().map(of));
     rises("pulse", "its epoch", both)?;
-    let epoch = records.singleton.as_ref().map(|one| one.value.epoch);
-    need(step.now().map(|one| one.epoch) == epoch, "pulse", || {
-        format!(
-            "a store heartbeat was written for another epoch than {}",
-            or_none(epoch)
-        )
-    })
+    let epoch = records.singleton.as_ref().map(|tenure| tenure.value.epoch);
+    need(
+        step.now().map(|record| record.epoch) == epoch,
+        "pulse",
+        || {
+            format!(
+                "a store heartbeat was written for another epoch than {}",
+                or_none(epoch)
+            )
+        },
+    )
 }
 
 fn call(id: &CallId, step: &Transition<CallRecord>, records: &Records) -> Result<(), BrokenRule> {
-    let state = |one: &CallRecord| one.progress.clone();
+    let state = |call: &CallRecord| call.progress.clone();
     match (step.was().map(state), step.now().map(state)) {
         (None | Some(CallState::Open), Some(CallState::Open)) if step.before.is_none() => Ok(()),
         (Some(CallState::Open), Some(CallState::Accepted { context, .. })) => {
@@ -267,8 +271,8 @@ fn call(id: &CallId, step: &Transition<CallRecord>, records: &Records) -> Result
         }
         (Some(old), None) => {
             let settled = records.settled.get(id);
-            let expired = settled.is_some_and(|one| {
-                one.value.progress
+            let expired = settled.is_some_and(|call| {
+                call.value.progress
                     == CallState::Settled {
                         outcome: CallOutcome::Expired,
                     }
@@ -347,7 +351,8 @@ fn context(
             need(same || old.is_spare() && !new.is_spare(), "context", || {
                 format!("the name, user, settings or start time of context {id} changed")
             })?;
-            let numbers = [old, new].map(|one| one.intent.as_ref().map(|one| one.number));
+            let numbers =
+                [old, new].map(|context| context.intent.as_ref().map(|intent| intent.number));
             let [before, after] = numbers;
             need(after.is_none() || before <= after, "back", || {
                 format!(
@@ -368,7 +373,7 @@ fn context_removed(
     old: &ContextRecord,
     records: &Records,
 ) -> Result<(), BrokenRule> {
-    let ended = records.ended.get(id).map(|one| one.value.state);
+    let ended = records.ended.get(id).map(|stored| stored.value.state);
     need(ended.is_some() && ended == old.ending, "context", || {
         format!(
             "context {id} was to end as {} but ended as {}",
@@ -422,7 +427,7 @@ fn owner(
     let (Some(old), Some(new)) = (step.was(), step.now()) else {
         return Ok(());
     };
-    let driver = |one: &OwnerRecord| one.owner.as_ref().map(|owner| owner.driver);
+    let driver = |record: &OwnerRecord| record.owner.as_ref().map(|owner| owner.driver);
     let legal = match (driver(old), driver(new)) {
         (None, Some(_)) => by_driver && new.intent == old.intent,
         (None, None) | (Some(_), None) => !by_driver && new.intent > old.intent,
@@ -440,7 +445,7 @@ fn owner(
     let known = records
         .contexts
         .get(id)
-        .and_then(|one| one.value.intent.as_ref());
+        .and_then(|context| context.value.intent.as_ref());
     // A stop has its own intent number, which the owner record does not copy.
     need(
         known.is_none_or(|intent| intent.number >= new.intent),
@@ -463,7 +468,7 @@ fn driver_status(
     let (Some(old), Some(new)) = (step.was(), step.now()) else {
         return Ok(());
     };
-    let rank = |one: &LifeRecord| match one.phase {
+    let rank = |status: &LifeRecord| match status.phase {
         DriverPhase::Silent => 0,
         DriverPhase::Starting => 1,
         DriverPhase::Ready { .. } => 2,
@@ -483,21 +488,25 @@ fn driver_status(
     let owner = records
         .owners
         .get(id)
-        .and_then(|one| one.value.owner.as_ref());
-    need(owner.map(|one| one.driver) == new.driver, "life", || {
-        format!(
-            "the driver status of context {id} names {}, but its owner is {}",
-            or_none(new.driver),
-            or_none(owner.map(|owner| owner.driver))
-        )
-    })
+        .and_then(|record| record.value.owner.as_ref());
+    need(
+        owner.map(|owner| owner.driver) == new.driver,
+        "life",
+        || {
+            format!(
+                "the driver status of context {id} names {}, but its owner is {}",
+                or_none(new.driver),
+                or_none(owner.map(|owner| owner.driver))
+            )
+        },
+    )
 }
 
 fn job(id: &JobId, step: &Transition<JobRecord>, records: &Records) -> Result<(), BrokenRule> {
     match (step.was(), step.now()) {
         (None, Some(new)) => {
             let context = records.owners.get(&new.context);
-            let owned = context.is_some_and(|one| one.value.owner.is_some());
+            let owned = context.is_some_and(|record| record.value.owner.is_some());
             need(new.state == JobState::Submitted && owned, "job", || {
                 format!(
                     "job {id} was created as {} in context {}, which has {} owner",
@@ -529,8 +538,8 @@ fn job(id: &JobId, step: &Transition<JobRecord>, records: &Records) -> Result<()
             ];
             let changed: Vec<_> = changed
                 .iter()
-                .filter(|one| one.1)
-                .map(|one| one.0)
+                .filter(|field| field.1)
+                .map(|field| field.0)
                 .collect();
             need(changed.is_empty(), "job", || {
                 format!(
@@ -545,7 +554,7 @@ fn job(id: &JobId, step: &Transition<JobRecord>, records: &Records) -> Result<()
             let done = records.done.contains_key(id);
             let refused = matches!(old.state, JobState::Refused { .. });
             let context = records.contexts.get(&old.context);
-            let restarts = context.is_some_and(|one| one.value.restart_policy().is_some());
+            let restarts = context.is_some_and(|context| context.value.restart_policy().is_some());
             // J7: no client got an acknowledgement of it, and no driver can have started it.
             let is_overdue = restarts && !done && !old.is_listed() && old.attempt().is_none();
             need(done != refused || is_overdue, "job", || {

@@ -154,9 +154,9 @@ fn a_final_job_is_written_once_and_a_running_one_does_not_vanish() {
     let mut record = job_record("a", "j", JobState::Finished);
     record.ended = Some(Stamp(1));
     let key = layout().done(&JobId::new("j"));
-    let one = history.transaction().create(key.clone(), encode(&record));
+    let first = history.transaction().create(key.clone(), encode(&record));
     let two = history.transaction().put_any(key, encode(&record));
-    history.writes(&driver(1), &one).writes(&driver(1), &two);
+    history.writes(&driver(1), &first).writes(&driver(1), &two);
     assert_eq!(rule(&mut history), "final");
 }
 

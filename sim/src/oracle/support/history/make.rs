@@ -85,7 +85,7 @@ pub(crate) fn cluster(roster: Roster) -> Content {
     })
 }
 
-pub(crate) fn office(epoch: u64, holder: &Identity) -> Content {
+pub(crate) fn singleton_record(epoch: u64, holder: &Identity) -> Content {
     encode(&SingletonRecord {
         epoch: Epoch(epoch),
         holder: holder.clone(),
@@ -93,7 +93,7 @@ pub(crate) fn office(epoch: u64, holder: &Identity) -> Content {
     })
 }
 
-pub(crate) fn pulse(epoch: u64, count: u64) -> Content {
+pub(crate) fn store_heartbeat(epoch: u64, count: u64) -> Content {
     encode(&PulseRecord {
         epoch: Epoch(epoch),
         count,
@@ -164,7 +164,7 @@ pub(crate) fn owner_of(number: u16) -> Owner {
 
 pub(crate) fn driver_status(number: Option<u16>, phase: DriverPhase, count: u64) -> Content {
     encode(&LifeRecord {
-        driver: number.map(|one| driver(one).incarnation),
+        driver: number.map(|number| driver(number).incarnation),
         phase,
         count,
         room: 0,

@@ -59,10 +59,10 @@ impl History {
             history.begins(number, 1);
         }
         let first = server(1, 1);
-        history.wait(6_000).founds(&first);
+        history.wait(6_000).bootstraps(&first);
         for number in 2..=3 {
-            let listed = (1..=number).map(|one| server(one, 1)).collect();
-            history.rosters(&first, u64::from(number), listed);
+            let members = (1..=number).map(|number| server(number, 1)).collect();
+            history.rosters(&first, u64::from(number), members);
         }
         let epoch = Epoch(1);
         history.event(1, ClusterEvent::OfficeReady { epoch });
@@ -188,7 +188,7 @@ impl History {
     }
 
     pub(crate) fn fault(&mut self, index: usize, begins: bool, hits: &[u16]) -> &mut Self {
-        let hits: Vec<NodeId> = hits.iter().map(|one| NodeId(*one)).collect();
+        let hits: Vec<NodeId> = hits.iter().map(|node| NodeId(*node)).collect();
         self.sees(&Observation::Fault {
             index,
             begins,

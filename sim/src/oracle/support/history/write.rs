@@ -3,7 +3,7 @@
 use super::History;
 use super::make::{
     call_record, cluster, context_record, driver, driver_status, job_record, key_name, launch,
-    layout, office, owner, pulse,
+    layout, owner, singleton_record, store_heartbeat,
 };
 use doyen_core::identity::{CallId, ContextId, Identity, JobId};
 use doyen_core::records::call::CallState;
@@ -16,7 +16,7 @@ use doyen_core::store::encode;
 use doyen_core::store::transaction::Transaction;
 
 impl History {
-    pub(crate) fn founds(&mut self, by: &Identity) -> &mut Self {
+    pub(crate) fn bootstraps(&mut self, by: &Identity) -> &mut Self {
         let roster = Roster {
             generation: Generation(1),
             listed: vec![by.clone()],
@@ -24,16 +24,16 @@ impl History {
         let transaction = self
             .transaction()
             .create(cluster_key(), cluster(roster))
-            .create(layout().singleton(), office(1, by))
-            .create(layout().pulse(), pulse(1, 0))
+            .create(layout().singleton(), singleton_record(1, by))
+            .create(layout().pulse(), store_heartbeat(1, 0))
             .create(layout().challenge(), encode(&ChallengeRecord::default()))
             .create(layout().split(), encode(&SplitRecord::default()));
         self.writes(by, &transaction)
     }
 
     /// Replaces the roster, with the guards of rule R5.
-    pub(crate) fn rosters(&mut self, by: &Identity, generation: u64, listed: Vec<Identity>) {
-        let transaction = self.roster_of(by, generation, listed);
+    pub(crate) fn rosters(&mut self, by: &Identity, generation: u64, members: Vec<Identity>) {
+        let transaction = self.roster_of(by, generation, members);
         self.writes(by, &transaction);
     }
 
@@ -58,8 +58,12 @@ impl History {
             .put(cluster_key(), cluster(roster), cluster_version);
         if takes {
             transaction
-                .put(layout().singleton(), office(epoch + 1, by), version)
-                .put_any(layout().pulse(), pulse(epoch + 1, 0))
+                .put(
+                    layout().singleton(),
+                    singleton_record(epoch + 1, by),
+                    version,
+                )
+                .put_any(layout().pulse(), store_heartbeat(epoch + 1, 0))
         } else {
             transaction.check(layout().singleton(), version)
         }
@@ -73,9 +77,13 @@ impl History {
         let cluster_version = self.version_of_cluster();
         let transaction = self
             .transaction()
-            .put(layout().singleton(), office(epoch, holder), version)
+            .put(
+                layout().singleton(),
+                singleton_record(epoch, holder),
+                version,
+            )
             .check(cluster_key(), cluster_version)
-            .put_any(layout().pulse(), pulse(epoch, 0));
+            .put_any(layout().pulse(), store_heartbeat(epoch, 0));
         self.writes(by, &transaction)
     }
 
