@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_drifts_jumps_and_stands_still_but_never_goes_back() {
+    fn faults_never_turn_it_back() {
         let mut clock = Clock::new(ms(1_000), ms(3));
         assert_eq!(clock.read(ms(2_000)), ms(1_003));
         clock.drift(ms(2_000), 100_000);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn when_is_the_first_time_at_which_it_reads_so() {
+    fn when_inverts_read() {
         for ppm in [0, 1, -1, 333, -333, 500_000, -500_000] {
             let mut clock = Clock::new(ms(1_000), ms(0));
             clock.drift(ms(1_500), ppm);

@@ -310,7 +310,7 @@ mod tests {
     use crate::env::random::Random;
 
     #[test]
-    fn events_of_one_time_come_by_node_then_kind_then_plan() {
+    fn ties_by_node_kind_insertion() {
         let pid = |node| Pid {
             node: NodeId(node),
             number: 1,
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn events_come_in_order_however_far_ahead_they_were_planned() {
+    fn distant_events_stay_ordered() {
         let mut queue = Queue::<Infallible>::default();
         let mut random = Random::new(7);
         let mut now = 0;

@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn one_lock_admits_one_attempt_and_its_child_keeps_it() {
+    fn lock_is_exclusive_and_inherited() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
         let first = attempt(&mut hosts, host, 1);
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_file_that_is_gone_proves_nothing() {
+    fn lost_lock_file_proves_nothing() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
         let first = attempt(&mut hosts, host, 1);
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_hits_no_process_that_got_the_pid_later() {
+    fn kill_spares_reused_pid() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
         let first = attempt(&mut hosts, host, 1);
@@ -505,8 +505,9 @@ mod tests {
         assert_eq!(hosts.find(host, &owner), None);
     }
 
+    /// Another host cannot tell whether an attempt is alive, and another boot proves it dead.
     #[test]
-    fn another_host_cannot_tell_and_another_boot_proves_death() {
+    fn other_host_and_other_boot() {
         let mut hosts = Hosts::default();
         let host = hosts.add("h1");
         let other = hosts.add("h2");

@@ -454,7 +454,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_is_told_how_long_it_lasts_by_its_main_class() {
+    fn main_class_encodes_duration() {
         for (lasts, fails) in [(0, false), (1_500, false), (20_000_000, true)] {
             let parsed = parse_main_class(&main_class(Duration::from_micros(lasts), fails));
             assert_eq!(parsed, (lasts, fails));

@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_open_again_when_every_cut_of_it_is_mended() {
+    fn every_cut_needs_its_repair() {
         let mut paths = paths();
         paths.cut(A, B, false);
         paths.cut(A, B, true);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_reaches_a_machine_that_sleeps() {
+    fn suspended_machine_is_unreachable() {
         let mut paths = paths();
         paths.sleep(A, true);
         assert_eq!(paths.path(A, Side::STORE), Path::Drops);
@@ -358,7 +358,7 @@ mod tests {
     /// Seed 20190424: with three link faults at once, a message was retransmitted for half a
     /// minute.
     #[test]
-    fn no_packet_is_sent_again_for_longer_than_a_connection_lasts() {
+    fn retransmission_ends_before_user_timeout() {
         let mut paths = paths();
         let quality = Quality {
             latency: Duration::ZERO,
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn losses_are_as_many_as_asked_and_come_in_bursts() {
+    fn loss_rate_and_bursts() {
         let mut paths = paths();
         let quality = Quality {
             latency: Duration::ZERO,

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_of_purposes_and_nodes_have_their_own_values_for_ever() {
+    fn streams_are_distinct_and_stable() {
         let streams = Streams::new(42, &BTreeMap::new());
         let mut seen = Vec::new();
         for purpose in PURPOSES {
@@ -158,7 +158,7 @@ mod tests {
     const VECTOR: u64 = 10_797_502_879_645_084_629;
 
     #[test]
-    fn a_seed_of_a_purpose_moves_that_purpose_only() {
+    fn seed_override_affects_one_purpose() {
         let plain = Streams::new(42, &BTreeMap::new());
         let other = Streams::new(42, &BTreeMap::from([("store".to_owned(), 7)]));
         for purpose in PURPOSES {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_stay_below_their_bound() {
+    fn numbers_stay_below_limit() {
         let mut random = Random::new(1);
         for limit in [0, 1, 2, 7, 1_000, u64::MAX] {
             for _ in 0..1_000 {

@@ -50,14 +50,14 @@ const RELEASED: [&str; 37] = [
 ];
 
 #[test]
-fn every_oracle_is_named_after_its_module() {
+fn oracles_are_named_after_modules() {
     let oracles = Oracles::default();
     let names: Vec<_> = oracles.each().map(Oracle::name).collect();
     assert_eq!(names, NAMES);
 }
 
 #[test]
-fn every_released_name_still_stands_for_an_oracle() {
+fn released_names_still_resolve() {
     for name in RELEASED {
         assert!(current_names(name).next().is_some(), "{name}");
     }
@@ -65,7 +65,7 @@ fn every_released_name_still_stands_for_an_oracle() {
 }
 
 #[test]
-fn a_violation_is_of_its_oracle_under_both_names_and_of_no_other() {
+fn violation_matches_both_names_only() {
     let found = |oracle| violation(oracle, Time::ZERO, "rule", String::new());
     let downing = found("justified_downing");
     assert!(downing.is_of("justified_downing") && downing.is_of("splits"));
@@ -76,7 +76,7 @@ fn a_violation_is_of_its_oracle_under_both_names_and_of_no_other() {
 }
 
 #[test]
-fn a_schedule_may_expect_a_violation_under_the_former_name() {
+fn schedule_may_expect_former_name() {
     let expecting = |oracle: &str| {
         let text = "format = 1\nrules = 1\nseed = 1\nservers = [{ name = \"s1\" }]\n";
         format::read(

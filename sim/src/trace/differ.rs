@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_observation_that_differs_is_named() {
+    fn names_first_differing_observation() {
         assert_eq!(compare((3_000, 9_999), (3_000, 9_999)), None);
         for odd in [0, 999, 1_000, 2_500] {
             let found = compare((3_000, 9_999), (3_000, odd)).unwrap();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_ends_early_differs_where_it_ends() {
+    fn shorter_run_differs_at_its_end() {
         for (short, long) in [(2_500, 2_600), (2_000, 3_000), (0, 1)] {
             let found = compare((short, 9_999), (long, 9_999)).unwrap();
             assert_eq!((found.number, found.one), (short, None));

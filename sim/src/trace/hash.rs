@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_a_little_hashes_differently() {
+    fn similar_inputs_hash_differently() {
         let mut seen = std::collections::BTreeSet::new();
         for length in 0..64 {
             assert!(seen.insert(of(&vec![0; length])), "{length} zeros");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn both_words_of_a_pair_count_and_so_does_their_order() {
+    fn pair_counts_both_words_in_order() {
         let of = |first, second| {
             let mut hash = Hash64::default();
             hash.pair(first, second);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn text_hashes_as_its_bytes_do() {
+    fn text_hashes_like_its_bytes() {
         let text = "one word after another, all of them in one piece or in several";
         for length in 0..=text.len() {
             for cut in 0..=length {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_the_same_however_it_is_cut() {
+    fn text_hash_ignores_splitting() {
         let hash = |value: &dyn fmt::Debug| {
             let mut hash = Hash64::default();
             hash.debug(&value);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_runs_have_equal_trails_and_a_checkpoint_every_thousand() {
+    fn equal_runs_have_equal_checkpoints() {
         let first = trail(2_500, None);
         assert_eq!(first, trail(2_500, None));
         let lengths: Vec<_> = first
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn one_changed_payload_changes_every_later_checkpoint_and_no_earlier_one() {
+    fn change_affects_only_later_checkpoints() {
         let first = trail(2_500, None);
         let other = trail(2_500, Some(1_500));
         assert_eq!(first.checkpoints[0], other.checkpoints[0]);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_has_one_digest_whether_it_is_remembered_or_not() {
+    fn cached_digest_equals_fresh_one() {
         let mut gossips = Gossips::default();
         let of = |generation| {
             let mut gossip = Gossip::default();
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_changed_in_place_is_told_anew() {
+    fn changed_state_is_hashed_again() {
         let mut gossips = Gossips::default();
         let mut gossip = Arc::new(Gossip::default());
         let before = digest_of(&mut gossips, &gossip);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_differ_by_what_their_gossip_tells() {
+    fn gossip_content_changes_hash() {
         let run = |generation| {
             let mut gossip = Gossip::default();
             gossip.roster.generation.0 = generation;

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_to_a_second_and_begin_anew_after_a_good_connection() {
+    fn backoff_doubles_and_resets() {
         let mut dialler = Dialler::new(Lane::Main, Address::new("s1", 1), None);
         let made: Vec<u128> = (0..8).map(|_| dialler.next_pause().as_millis()).collect();
         assert_eq!(made, [20, 40, 80, 160, 320, 640, 1_000, 1_000]);

@@ -381,7 +381,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_waited_for_a_cut_is_sent_again_with_growing_pauses() {
+    fn retransmission_backs_off() {
         let ms = Time::from_millis;
         for (now, at) in [
             (0, 200),

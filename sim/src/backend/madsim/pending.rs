@@ -66,7 +66,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     #[test]
-    fn a_pause_does_not_count_as_waiting() {
+    fn pause_is_not_waiting() {
         let fate = |stood: std::ops::Range<u64>, ends| {
             let mut pending = Pending::default();
             pending.push(

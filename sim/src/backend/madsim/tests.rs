@@ -89,7 +89,7 @@ impl MetaDataDao for Client {
 }
 
 #[test]
-fn the_simulated_store_passes_the_conformance_suite() {
+fn store_passes_conformance_suite() {
     let faults = r#"
         { at = "101s", until = "104s", kind = "answers-lost", permille = 500 },
         { at = "105s", until = "108s", kind = "store-away", refuses = true },
@@ -110,7 +110,7 @@ fn the_simulated_store_passes_the_conformance_suite() {
 }
 
 #[test]
-fn only_zookeeper_reads_records_that_were_never_there_together() {
+fn only_zookeeper_tears_reads() {
     for (store, tears) in [("local", false), ("zookeeper", true)] {
         let torn = with_store(store, "", async |client| {
             let first = Key::new("c/1/one");
@@ -167,8 +167,9 @@ fn idle_until(killed: u64, paused: Option<u64>) -> Result<u64, Mismatch> {
     })
 }
 
+/// An output that is never begun is reported, unless its process died at once.
 #[test]
-fn an_output_that_is_never_begun_is_reported_unless_its_process_died_at_once() {
+fn forgotten_output_is_reported() {
     assert!(idle_until(0, None).unwrap() > 0);
     let forgotten = idle_until(10, None).unwrap_err();
     assert!(
@@ -178,7 +179,7 @@ fn an_output_that_is_never_begun_is_reported_unless_its_process_died_at_once() {
 }
 
 #[test]
-fn a_paused_process_forgets_nothing() {
+fn paused_process_forgets_nothing() {
     assert!(idle_until(10, Some(0)).unwrap() > 0);
     assert!(idle_until(10, Some(5)).is_err());
 }
@@ -202,7 +203,7 @@ impl Sink for Lags {
 }
 
 #[test]
-fn inputs_keep_their_time_beside_a_relayed_driver() {
+fn input_times_with_relayed_driver() {
     let text = r#"
 format = 1
 rules = 1

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_told_only_that_its_job_goes_on_can_kill_it() {
+    fn waiting_job_can_be_killed() {
         let mut known = KnownJobs::default();
         let job = JobId::new("j");
         known.on_answer("a", &Answer::JobWaiting { job: job.clone() });

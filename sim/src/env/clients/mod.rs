@@ -455,7 +455,7 @@ mod tests {
     use doyen_core::identity::hour_of;
 
     #[test]
-    fn ids_carry_their_hour_and_differ() {
+    fn ids_are_distinct_and_timestamped() {
         let mut random = Random::new(1);
         let millis = EPOCH_MS + 3_600_000;
         let first = uuid_v7(millis, &mut random);
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_requests_have_equal_digests_and_others_do_not() {
+    fn digests_identify_requests() {
         let first = key_of("k", "POST /jobs", "a");
         assert_eq!(first, key_of("k", "POST /jobs", "a"));
         let other = key_of("k", "POST /jobs", "b");

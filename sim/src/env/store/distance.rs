@@ -39,7 +39,7 @@ mod tests {
     use crate::schedule::format::read;
 
     #[test]
-    fn the_delay_follows_the_schedule_until_the_heal() {
+    fn follows_schedule_until_heal() {
         let golden = include_str!("../../../tests/golden/format-1-distance.toml");
         let distance = StoreDistance::new(&read("a.toml", golden).unwrap());
         let mut random = Random::new(1);

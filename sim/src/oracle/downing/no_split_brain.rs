@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn joins_downings_and_new_bootstraps_are_valid_successors() {
+    fn valid_successor_rosters() {
         let mut history = cluster();
         let members = vec![server(1, 1), server(3, 1), server(2, 2)];
         history.dies(&server(2, 1)).begins(2, 2);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_generation_a_new_order_and_a_server_out_of_nowhere_are_violations() {
+    fn invalid_successor_rosters() {
         let first = server(1, 1);
         let two = server(2, 1);
         let three = server(3, 1);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_downed_server_decides_nothing_and_exits() {
+    fn downed_server_exits_without_deciding() {
         let mut history = cluster();
         history.rosters(&server(2, 1), 4, vec![server(2, 1), server(3, 1)]);
         history.creates_context(&server(1, 1), "a");
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn downing_the_holder_takes_the_singleton() {
+    fn downing_holder_takes_singleton() {
         let two = server(2, 1);
         let three = server(3, 1);
         let mut history = cluster();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_server_need_not_exit_yet() {
+    fn paused_server_may_exit_late() {
         let mut history = cluster();
         history.fault(0, true, &[1]);
         history.rosters(&server(2, 1), 4, vec![server(2, 1), server(3, 1)]);

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bad_link_may_end_one_server_but_not_two() {
+    fn bad_link_downs_one_server() {
         let mut history = cluster();
         history.fault(0, true, &[1, 3]);
         downed(&mut history, &server(3, 1));
@@ -199,8 +199,9 @@ mod tests {
         assert_eq!(history.fails(), "someone_survives/two for one");
     }
 
+    /// One fault does not end every server, unless it is aimed at all of them.
     #[test]
-    fn one_fault_does_not_end_every_server_unless_it_is_about_all() {
+    fn one_fault_leaves_a_server() {
         let all = FaultKind::CrashAll { drivers: false };
         let first = FaultKind::Crash {
             target: Target::Oldest,
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_rejoins_may_be_downed_again() {
+    fn rejoined_server_downed_again() {
         let mut history = cluster();
         history.fault(0, true, &[1, 3]);
         downed(&mut history, &server(3, 1));
@@ -238,7 +239,7 @@ mod tests {
 
     /// A flap aimed at a role isolates whichever server has the role at the time.
     #[test]
-    fn a_flap_aimed_at_a_role_may_down_two_servers() {
+    fn role_flap_may_down_two() {
         for (target, good) in [
             (Target::SingletonHost, true),
             (Target::Named("s1".into()), false),
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_checked_after_a_second_fault() {
+    fn second_fault_excuses() {
         let mut history = cluster();
         history.fault(0, true, &[1, 3]).fault(1, true, &[1, 3]);
         downed(&mut history, &server(3, 1));
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_counts_as_either_judged_or_excused() {
+    fn check_is_judged_or_excused() {
         let look = |history: &mut History| {
             let ((), checks) = counting(|| {
                 history.looks();
@@ -287,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roster_of_the_dead_is_a_violation() {
+    fn roster_without_live_member() {
         let mut history = cluster();
         history.dies(&server(2, 1));
         history.rosters(&server(1, 1), 4, vec![server(2, 1)]);

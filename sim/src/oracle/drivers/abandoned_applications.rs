@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn an_abandoned_driver_never_owns_its_context() {
+    fn abandoned_driver_never_owns_context() {
         assert!(
             history(&[(1, Some(1)), (2, None), (2, Some(2))])
                 .verdict()
@@ -203,8 +203,9 @@ mod tests {
         assert!(history(&[(2, None), (2, Some(1))]).verdict().is_err());
     }
 
+    /// An ending that keeps the intent leaves its application forgotten.
     #[test]
-    fn an_ending_that_keeps_the_intent_forgets_the_application() {
+    fn ending_with_same_intent() {
         let mut history = history(&[]);
         let record = encode(&context_record("a", ContextState::Started, None));
         let write = history

@@ -110,7 +110,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_lease_counts_from_sending_a_write_that_was_committed() {
+    fn lease_counts_from_sending_write() {
         for (is_committed, millis, is_good) in [
             (true, 10_000, true),
             (true, 10_001, false),

@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn an_isolated_driver_counts_from_its_last_acknowledged_heartbeat() {
+    fn isolation_counts_from_acknowledged_heartbeat() {
         // The timeout is 240 s.
         for (confirmed, ends_after, good) in [
             (None, 240_000 - 1_000, true),
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_from_before_it_knew_that_it_owns_counts() {
+    fn heartbeat_before_known_ownership_counts() {
         for (confirmed, good) in [(true, true), (false, false)] {
             let mut history = taking();
             history.wait(200_000);
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_acknowledges_a_driver_only_with_the_store_or_the_holder() {
+    fn acknowledgement_needs_store_or_holder() {
         let holder = || server(1, 1);
         let moved = ClusterEvent::SingletonMoved {
             epoch: Epoch(1),

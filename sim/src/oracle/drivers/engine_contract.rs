@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_needs_a_ready_engine_with_its_owners_settings() {
+    fn job_needs_ready_adopted_engine() {
         assert_eq!(with_job(true, |_| {}).verdict(), Ok(()));
         assert_eq!(with_job(false, |_| {}).fails(), "engine_contract/not ready");
         let as_spare = |context: &mut ContextRecord| {
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_stops_the_engine_if_the_context_says_so() {
+    fn stop_context_on_job_error() {
         for stops in [false, true] {
             let settings = format!(r#"{{"stop-context-on-job-error":{stops}}}"#);
             let mut history = with_job(true, |context| context.settings.clone_from(&settings));
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_stored_before_the_driver_ends() {
+    fn result_stored_before_driver_ends() {
         let mut history = with_job(true, |_| {});
         let finished = EffectReport::JobFinished {
             job: JobId::new("j"),

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_that_lost_its_context_ends_in_time() {
+    fn fenced_driver_exits_in_time() {
         let id = ContextId::new("a");
         for (millis, good) in [(10_000, true), (30_000, false)] {
             let mut history = owned();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_ends_with_its_driver() {
+    fn engine_ends_with_driver() {
         let engine = || PerformedEffect::EngineStarted {
             context: ContextId::new("a"),
             driver: driver(1).incarnation,

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_gets_its_time_to_start_and_a_moment_with_the_store() {
+    fn full_timeout_and_outage_grace() {
         for (waits, store_returned, good) in [
             (61_000, &[][..], true),
             (30_000, &[], false),

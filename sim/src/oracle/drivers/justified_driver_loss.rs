@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_said_so_or_is_proved_dead_or_is_long_lost_may_be_ended() {
+    fn ended_dead_or_lost_attempt() {
         let id = ContextId::new("a");
         let mut history = owned();
         let ended = DriverPhase::Ended {
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_was_heard_a_moment_ago_is_not_ended() {
+    fn recent_heartbeat_keeps_attempt() {
         let mut history = owned();
         history.wait(10_000);
         ends(&mut history);
@@ -518,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_of_a_lost_attempt_does_not_run_on() {
+    fn lost_attempts_engine_stops() {
         let context = ContextId::new("a");
         let driver = driver(1);
         for ends_in_time in [true, false] {
@@ -547,7 +547,7 @@ mod tests {
 
     /// A server was paused and downed. Its old report of the driver arrived when it resumed.
     #[test]
-    fn another_servers_report_counts_while_the_holder_sees_it_as_a_member() {
+    fn only_reports_of_members_count() {
         for (numbers, good) in [(vec![1, 2], false), (vec![1], true), (vec![], true)] {
             let mut history = owned();
             let driver = driver(1);
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn a_launch_is_given_up_when_it_failed_or_in_time() {
+    fn launch_abandoned_on_failure_or_timeout() {
         for (millis, good) in [(5_000, false), (30_000, true)] {
             let mut history = cluster();
             history.wait(millis);

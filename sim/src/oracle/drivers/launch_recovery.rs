@@ -111,7 +111,7 @@ mod tests {
     use doyen_core::records::context::ContextState;
 
     #[test]
-    fn a_launch_that_was_left_undone_is_taken_up() {
+    fn next_holder_recovers_launch() {
         for (launched, moves, waits, good) in [
             (true, false, 20_000, true),
             (false, false, 5_000, true),

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_kills_only_lost_drivers() {
+    fn search_kills_only_lost_drivers() {
         let kills = |number| TaskObservation::DriverSearchKills {
             node: NodeId(1),
             driver: driver(number).incarnation,
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_driver_survives_no_search_that_began_after_its_loss() {
+    fn lost_driver_survives_no_later_search() {
         let mut history = after_a_loss();
         search(&mut history, &[driver(1).incarnation], &[]);
         search(&mut history, &[driver(2).incarnation], &[]);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_on_the_same_host_is_not_reported_as_a_failed_kill() {
+    fn successor_is_no_failed_kill() {
         let alive = [(ContextId::new("a"), Verdict::Alive)];
         let mut history = after_a_loss();
         search(history.wait(100), &[], &alive);

@@ -278,7 +278,7 @@ mod tests {
     use doyen_core::records::job::JobState;
 
     #[test]
-    fn a_job_that_never_began_is_not_said_to_have_run() {
+    fn unstarted_job_recorded_as_run() {
         for begins in [true, false] {
             let mut history = History::cluster(NoDoubleRun::default(), vec![]);
             history.creates_context(&server(1, 1), "a");
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_start_is_a_violation() {
+    fn second_start_is_violation() {
         let context = ContextId::new("a");
         let job = JobId::new("j");
         let [first, two] = [1, 2].map(|number| driver(number).incarnation);

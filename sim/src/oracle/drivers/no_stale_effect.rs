@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn effects_of_recorded_intents_are_fine() {
+    fn recorded_intents_pass() {
         let mut history = cluster();
         history.output(1, &launches(1)).launches(1, "a", 1, 1);
         history.takes_context(1, "a");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_launch_of_another_server_or_intent_is_a_violation() {
+    fn launch_with_wrong_server_or_intent() {
         for (node, intent) in [(1, 2), (2, 1)] {
             let mut history = cluster();
             history.output(node, &launches(intent));
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_of_a_context_starts_its_engine_and_jobs() {
+    fn only_owner_starts_engine_and_jobs() {
         let mut history = cluster();
         history.launches(1, "a", 1, 1);
         let engine = PerformedEffect::EngineStarted {
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_that_hits_another_and_a_wrong_verdict_are_violations() {
+    fn wrong_kill_and_wrong_verdict() {
         let killed = PerformedEffect::Killed {
             context: ContextId::new("a"),
             intent: IntentNumber(1),
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_killed_only_on_request() {
+    fn job_killed_only_on_request() {
         for kill in [true, false] {
             let mut history = cluster();
             history.launches(1, "a", 1, 1);
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_is_killed_only_after_its_time_to_stop_or_when_lost() {
+    fn kill_needs_stop_timeout_or_loss() {
         let kill = |intent| {
             let context = ContextId::new("a");
             let intent = IntentNumber(intent);

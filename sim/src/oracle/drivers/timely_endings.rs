@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_launch_or_a_crash_ends_the_attempt() {
+    fn launch_failure_or_crash_ends_attempt() {
         let failure = EffectReport::Launched {
             context: ContextId::new("a"),
             intent: IntentNumber(1),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_is_killed_exactly_if_it_does_not_stop() {
+    fn killed_exactly_if_stop_is_late() {
         let mut history = launched();
         history.takes_context(1, "a");
         let stopping = encode(&context_record("a", ContextState::Stopping, None));

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_does_not_end_before_a_limit() {
+    fn no_expiry_before_limit() {
         for (settings, idle, is_good) in [
             (IDLE, 10_000, true),
             (IDLE, 9_999, false),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_context_does_not_outlive_a_limit() {
+    fn idle_context_expires_in_time() {
         for (settings, idle, is_paused, is_good) in [
             (IDLE, 11_000, false, true),
             (IDLE, 11_001, false, false),

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_is_finished_exactly_if_it_was_ended_on_purpose() {
+    fn finished_exactly_if_intended() {
         use ContextState::{Finished, Killed, Running, Stopping};
         for (state, is_graceful, ending, expected) in [
             (Stopping, false, Finished, None),
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_driver_with_a_cause_reports_a_failure() {
+    fn reported_failure_needs_cause() {
         for (is_terminated, is_graceful, expected) in [
             (false, true, None),
             (true, false, None),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_the_host_could_not_prepare_excuses_no_other_failure() {
+    fn unprepared_job_excuses_no_other_failure() {
         let mut history = owned_context();
         history.engine_is_ready(1);
         let error = HostFault::DiskFull.mark(JobError::default());
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_reports_how_its_context_ended_and_that_it_ran() {
+    fn job_reports_true_end_and_run() {
         const CRASH: &str = "Unexpected termination of context a";
         const STOP: &str = "Context (a) for this job was terminated";
         for (message, never_ran, expected) in [

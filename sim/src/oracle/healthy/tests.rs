@@ -51,7 +51,7 @@ fn submit_job(history: &mut History) {
 }
 
 #[test]
-fn no_step_of_a_context_or_a_job_waits_for_a_poll() {
+fn no_step_waits_for_poll() {
     check::<LowLatency>("operation", |history| {
         stall(history.creates_call(&server(2, 1), "a"));
     });
@@ -74,7 +74,7 @@ fn no_step_of_a_context_or_a_job_waits_for_a_poll() {
 }
 
 #[test]
-fn an_answer_follows_its_outcome_at_once() {
+fn answer_follows_outcome_promptly() {
     check::<LowLatency>("answer", |history| {
         submit_job(history);
         let request = RequestId(1);
@@ -97,7 +97,7 @@ fn an_answer_follows_its_outcome_at_once() {
 }
 
 #[test]
-fn servers_join_and_converge_within_a_few_heartbeats() {
+fn servers_join_and_converge_promptly() {
     check::<PromptFormation>("join", |history| stall(history.begins(4, 1).wait(2_000)));
     check::<PromptFormation>("driver", |history| {
         history.launches(1, "a", 1, 1);
@@ -113,7 +113,7 @@ fn servers_join_and_converge_within_a_few_heartbeats() {
 }
 
 #[test]
-fn the_first_seed_node_waits_only_for_the_others_to_start() {
+fn first_seed_bootstraps_promptly() {
     let mut history = History::new(PromptFormation::default(), Vec::new());
     history.begins(1, 1).begins(2, 1).wait(4_000).looks();
     stall(history.begins(3, 1).wait(1_000));
@@ -121,7 +121,7 @@ fn the_first_seed_node_waits_only_for_the_others_to_start() {
 }
 
 #[test]
-fn nothing_fails_without_a_cause() {
+fn no_failure_without_cause() {
     check::<NoSpuriousErrors>("alarm", |history| {
         let text = "damaged".to_owned();
         history.event(1, ClusterEvent::Warning { text });

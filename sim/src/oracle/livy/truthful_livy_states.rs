@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_was_true_at_some_time_during_the_request() {
+    fn state_was_true_during_request() {
         let busy = Ok(report(State::Busy, StatementState::Running));
         let idle = Ok(report(State::Idle, StatementState::Ended));
         let mut history = busy_session();
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_ends_as_its_job_does() {
+    fn statement_ends_like_its_job() {
         use StatementState::{Cancelled, Ended, Running};
         for (job, right, wrong) in [
             (JobState::Running, Running, Ended),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_found_until_it_is_deleted() {
+    fn object_found_until_deleted() {
         let mut history = busy_session();
         answer(request(&mut history), &Err(OperationError::NotFound));
         assert_eq!(history.fails(), "truthful_livy_states/not found");
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_fails_only_without_its_driver() {
+    fn session_fails_only_without_driver() {
         let mut failed = session();
         failed.end = serde_json::from_value(json!({"outcome": "failure", "cause": ""})).unwrap();
         let failure = transaction().put_any(layout().livy_object(SESSION), encode(&failed));

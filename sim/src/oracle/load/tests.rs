@@ -51,7 +51,7 @@ fn serve(history: &mut History, rate: u32, seconds: u32) {
 }
 
 #[test]
-fn goodput_must_reach_the_promised_rate() {
+fn goodput_reaches_promised_rate() {
     let mut history = loaded(SustainedGoodput, 100);
     serve(&mut history, 20, 6);
     assert_eq!(history.verdict(), Ok(()));
@@ -60,7 +60,7 @@ fn goodput_must_reach_the_promised_rate() {
 }
 
 #[test]
-fn with_quotas_half_of_it_is_enough_only_at_the_onset() {
+fn quotas_halve_promise_at_onset() {
     for (rate, seconds, is_enough) in [(10, 6, true), (9, 6, false), (19, 15, false)] {
         let mut history = loaded(SustainedGoodput, 100);
         history.facts.load.has_quotas = true;
@@ -74,7 +74,7 @@ fn with_quotas_half_of_it_is_enough_only_at_the_onset() {
 }
 
 #[test]
-fn recent_requests_of_the_workload_count_against_the_promise() {
+fn workload_counts_against_promise() {
     for (sent, is_enough) in [(1, false), (18, true), (30, false)] {
         let mut history = loaded(SustainedGoodput, 100);
         history.facts.load.others = vec![At::from_secs(sent).duration(); 5];
@@ -85,7 +85,7 @@ fn recent_requests_of_the_workload_count_against_the_promise() {
 }
 
 #[test]
-fn goodput_must_return_after_an_outage() {
+fn goodput_returns_after_outage() {
     let mut history = loaded(GoodputRecovery, 100);
     history
         .fault(0, true, &[1, 2, 3])
@@ -99,7 +99,7 @@ fn goodput_must_return_after_an_outage() {
 }
 
 #[test]
-fn only_a_user_who_floods_may_be_refused() {
+fn only_flooding_user_is_refused() {
     let mut flood = loaded(FairGoodput, 100);
     answer(&mut flood, LoadOutcome::Refused);
     assert_eq!(flood.verdict(), Ok(()));
@@ -111,7 +111,7 @@ fn only_a_user_who_floods_may_be_refused() {
 }
 
 #[test]
-fn the_singleton_moves_only_after_a_fault() {
+fn singleton_moves_only_after_fault() {
     let mut history = loaded(HarmlessLoad, 100);
     history.claims(&server(2, 1), &server(2, 1));
     assert_eq!(history.fails(), "harmless_load/singleton");
@@ -131,7 +131,7 @@ fn distant(oracle: impl Oracle + 'static, rate: u32, round_trip_ms: u64) -> Hist
 }
 
 #[test]
-fn a_distant_store_with_room_causes_no_refusal() {
+fn distant_store_causes_no_refusal() {
     for (rate, round_trip_ms) in [(50, 170), (32, 500)] {
         let mut history = distant(HarmlessDistance, rate, round_trip_ms);
         answer(&mut history, LoadOutcome::Served);
@@ -147,7 +147,7 @@ fn a_distant_store_with_room_causes_no_refusal() {
 }
 
 #[test]
-fn a_job_at_a_distance_needs_time_and_a_slot() {
+fn distant_job_needs_time_and_slot() {
     for (round_trip_ms, slots, may_fail) in [(400, 32, false), (400, 31, true), (420, 128, true)] {
         let mut history = distant(HarmlessDistance, 10, round_trip_ms);
         history.facts.limits.jobs_per_context = slots;
@@ -170,7 +170,7 @@ fn goodput_is_promised_at_a_distance() {
 }
 
 #[test]
-fn a_hang_up_excuses_no_refusal() {
+fn hang_up_excuses_no_refusal() {
     let mut history = distant(HarmlessDistance, 10, 170);
     history.facts.load.loads[0].timeout = At(0);
     answer(&mut history, LoadOutcome::Failed);

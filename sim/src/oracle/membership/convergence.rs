@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_agrees_is_settled() {
+    fn agreement_is_settled() {
         let mut history = History::cluster(Convergence::default(), vec![]);
         assert!(!history.is_settled());
         history.phase(Phase::Converge);
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_disagrees_has_limited_time() {
+    fn disagreement_has_deadline() {
         let mut history = History::cluster(Convergence::default(), vec![]);
         history.phase(Phase::Converge).wait(20_000);
         looks(&mut history, false);
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_a_live_server_need_not_converge() {
+    fn no_live_server_excuses() {
         for (dead, good) in [(3, true), (2, false)] {
             let mut history = History::cluster(Convergence::default(), vec![]);
             for number in 1..=dead {
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_operation_prevents_convergence() {
+    fn open_operation_prevents_convergence() {
         let mut history = History::cluster(Convergence::default(), vec![]);
         history
             .creates_call(&server(2, 1), "c")
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_has_limited_time_to_follow_a_late_end_of_a_driver() {
+    fn late_driver_end_has_deadline() {
         let mut history = History::cluster(Convergence::default(), vec![]);
         history
             .creates_context(&server(1, 1), "c")
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_without_a_seed_node_converge_without_a_cluster() {
+    fn no_seed_node_counts_as_converged() {
         for (seed, rests) in [("s2", true), ("s1", false)] {
             let mut history = History::new(Convergence::default(), vec![]);
             history.facts.seeds = [("s1".into(), vec![seed.into()])].into();
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_member_prevents_convergence() {
+    fn dead_member_prevents_convergence() {
         let mut history = History::cluster(Convergence::default(), vec![]);
         history
             .dies(&server(3, 1))

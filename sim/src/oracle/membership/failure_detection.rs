@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reachable_member_sent_a_new_heartbeat_within_the_detection_time() {
+    fn reachable_needs_recent_heartbeat() {
         for (sequence, good) in [(8, true), (7, false), (6, false)] {
             let mut history = history();
             history
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreachable_member_was_silent_or_is_proved_dead() {
+    fn unreachable_needs_silence_or_proof() {
         let mut good = history();
         good.wait(5_000).input(1, &Input::Timeout);
         good.event(1, unreachable(server(2, 1)));
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resumed_server_marks_no_member_unreachable_at_once() {
+    fn own_pause_is_no_silence() {
         for (millis, good) in [(10, false), (5_000, true)] {
             let mut history = history();
             history.pauses(1, true).wait(9_000).pauses(1, false);
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_reachable_again_only_after_a_new_heartbeat() {
+    fn reachable_again_needs_new_heartbeat() {
         for (heartbeats, good) in [(true, true), (false, false)] {
             let mut history = history();
             history.wait(30_000).input(1, &Input::Timeout);

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaving_server_exits_within_its_timeout() {
+    fn exits_within_timeout() {
         for (millis, good) in [(10_000, true), (15_000, false)] {
             let mut history = leaves(3);
             history.wait(millis).input(3, &Input::Timeout).looks();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaving_server_reports_that_until_it_exits() {
+    fn reports_leaving_until_exit() {
         for (status, ready, good) in [
             (Status::Leaving, false, true),
             (Status::Exiting, false, true),
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaving_holder_hands_over_first() {
+    fn holder_hands_over_first() {
         let left = Ended::Stopped(StopReason::Left);
         let mut history = leaves(1);
         history.wait(3_000).ends(&server(1, 1), &left);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaving_server_is_removed_before_it_exits() {
+    fn removed_before_exit() {
         let left = Ended::Stopped(StopReason::Left);
         let mut history = leaves(3);
         history.wait(3_000).ends(&server(3, 1), &left);

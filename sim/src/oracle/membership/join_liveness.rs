@@ -95,7 +95,7 @@ mod tests {
     use crate::schedule::model::FaultKind;
 
     #[test]
-    fn a_joiner_is_admitted_in_time_though_others_lack_the_store() {
+    fn admitted_while_others_lack_store() {
         for (without, waits, members, good) in [
             (&[2][..], 10_000, false, true),
             (&[2], 30_000, false, false),

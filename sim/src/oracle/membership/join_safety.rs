@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joiner_follows_the_generation_that_it_asked_to_follow() {
+    fn admitted_after_named_generation() {
         for (generation, good) in [(3, true), (2, false)] {
             let mut history = History::cluster(JoinSafety::default(), vec![]);
             history.begins(4, 1);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joiner_is_connected_with_all_peers_of_the_admitting_server() {
+    fn joiner_connected_with_all_peers() {
         for (joiner_hears, third_hears, good) in [
             (vec![1, 2, 3], vec![1, 2, 4], true),
             (vec![1, 2], vec![1, 2, 4], false),
@@ -365,7 +365,7 @@ mod tests {
 
     /// The dead member's next incarnation had already answered at its address.
     #[test]
-    fn a_joiner_need_not_be_connected_with_the_dead() {
+    fn dead_members_need_no_connection() {
         for dies in [true, false] {
             let mut history = History::cluster(JoinSafety::default(), vec![]);
             history.begins(4, 1);

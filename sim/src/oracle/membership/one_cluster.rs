@@ -131,12 +131,12 @@ mod tests {
     use doyen_core::store::encode;
 
     #[test]
-    fn a_cluster_that_stays_itself_is_fine() {
+    fn unchanged_cluster_passes() {
         assert_eq!(History::cluster(OneCluster, vec![]).verdict(), Ok(()));
     }
 
     #[test]
-    fn another_id_and_a_deletion_are_violations() {
+    fn changed_id_or_deletion() {
         let mut history = History::cluster(OneCluster, vec![]);
         let other = encode(&ClusterRecord {
             id: ClusterId::new("y"),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_seed_waits_its_turn() {
+    fn second_seed_waits_its_turn() {
         for (millis, bootstrap) in [(5_000, false), (25_000, true)] {
             let mut history = History::new(OneCluster, vec![]);
             history.begins(2, 1).wait(millis).bootstraps(&server(2, 1));

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_changes_in_a_quiet_period() {
+    fn quiet_period_has_no_changes() {
         let member = server(3, 1);
         for (millis, good) in [(10_000, true), (100_000, false)] {
             let mut history = after(millis);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn joiners_get_their_time_after_a_late_bootstrap() {
+    fn late_bootstrap_delays_quiet_period() {
         let first = server(1, 1);
         let two = server(2, 1);
         for (millis, good) in [(10_000, true), (100_000, false)] {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_death_ends_a_quiet_period() {
+    fn death_ends_quiet_period() {
         let mut history = after(100_000);
         history.dies(&server(3, 1));
         let member = server(3, 1);

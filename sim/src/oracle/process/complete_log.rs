@@ -217,7 +217,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn the_events_catch_up_with_the_view() {
+    fn events_catch_up_with_view() {
         let mut history = History::cluster(CompleteLog::default(), Vec::new());
         let generation = Generation(3);
         history.event(
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_dial_after_a_broken_connection_is_logged_as_a_proof() {
+    fn proof_of_death_is_logged() {
         let mut history = History::cluster(CompleteLog::default(), Vec::new());
         let holder = || server(1, 1);
         history.event(
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreachable_member_is_logged_before_it_is_gossiped() {
+    fn unreachable_logged_before_gossip() {
         let mut history = History::cluster(CompleteLog::default(), Vec::new());
         let member = server(3, 1);
         let mut gossip = Gossip::default();

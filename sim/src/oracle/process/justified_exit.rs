@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_exits_as_downed_only_after_a_roster_without_it() {
+    fn downed_exit_needs_roster_without_it() {
         let generation = Generation(4);
         let mut history = cluster();
         stops(&mut history, 3, StopReason::LeftOut { generation });
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_leaves_only_on_request_and_a_member_never_reincarnates() {
+    fn unrequested_leave_and_member_reincarnation() {
         let mut history = cluster();
         stops(&mut history, 3, StopReason::Left);
         assert_eq!(rule(&mut history), "left");
@@ -440,7 +440,7 @@ mod tests {
 
     /// The driver's host was suspended right after the launch.
     #[test]
-    fn a_driver_abandons_a_free_context_only_after_the_timeout_or_a_pause() {
+    fn abandoning_context_needs_timeout_or_pause() {
         for was_paused in [false, true] {
             let mut history = cluster();
             history.creates_context(&server(1, 1), "a");
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_owner_does_not_fence_itself() {
+    fn acknowledged_owner_never_fences_itself() {
         let fenced = || StopReason::DriverFenced { what: "x".into() };
         let mut history = owned();
         stops(&mut history, 101, fenced());

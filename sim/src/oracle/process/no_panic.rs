@@ -61,7 +61,7 @@ mod tests {
     use crate::oracle::support::history::History;
 
     #[test]
-    fn a_spinning_or_panicking_process_is_named() {
+    fn spin_or_panic_names_process() {
         let mut history = History::cluster(NoPanic, vec![]);
         history.sees(&Observation::Spins { node: NodeId(2) });
         assert_eq!(

@@ -228,7 +228,7 @@ mod tests {
     use doyen_core::records::cluster::Generation;
 
     #[test]
-    fn a_driver_stores_in_time_that_its_engine_is_ready() {
+    fn driver_stores_readiness_in_time() {
         for (waits, stores, good) in [
             (9_000, false, true),
             (12_000, false, false),
@@ -259,8 +259,9 @@ mod tests {
         }
     }
 
+    /// This applies while another server has the store.
     #[test]
-    fn the_only_server_without_the_store_is_not_ready() {
+    fn server_without_store_is_not_ready() {
         for (without, ready, good) in [
             (&[2][..], true, false),
             (&[2], false, true),
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_joins_through_a_server_without_the_store() {
+    fn no_invitation_without_store() {
         for (waits, good) in [(5_000, true), (12_000, false)] {
             let unavailable_for = FaultKind::StoreAway {
                 targets: Vec::new(),

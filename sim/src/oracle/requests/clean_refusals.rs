@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_stays_only_if_its_job_may_have_been_taken() {
+    fn configuration_of_refused_job_is_deleted() {
         let mut history = History::cluster(CleanRefusals::default(), Vec::new());
         let name = "0-config-j";
         history.sees_task(&TaskObservation::ObjectStored { name, by: "j" });
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_callback_of_a_refused_job_is_deleted() {
+    fn callback_of_refused_job_is_deleted() {
         let mut history = with_callback();
         end(&mut history, &REFUSED);
         assert_eq!(history.fails(), "clean_refusals/left behind");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_validation_is_posted() {
+    fn failed_validation_is_posted() {
         let mut history = with_callback();
         let error = JobError::new("E", "invalid");
         let subject = &Subject::Refusal(error.clone());

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_ends_only_once_its_context_has_existed() {
+    fn start_ends_once_context_existed() {
         let verdict = |name| {
             end(
                 configured().creates_context(&server(1, 1), name),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_limit_excuses_a_start_and_is_reported_as_an_error() {
+    fn only_reported_limit_excuses_start() {
         let full = || refused(CallOutcome::TooMany { limit: "1".into() });
         let failed = StartOutcome::Failed("refused".into());
         assert_eq!(end(&mut full(), &failed).verdict(), Ok(()));
@@ -214,8 +214,9 @@ mod tests {
         }
     }
 
+    /// The start is due again for as long as its server is alive.
     #[test]
-    fn a_start_is_due_again_after_a_synchronous_reset_while_its_server_lives() {
+    fn sync_reset_makes_start_due() {
         let mut history = configured();
         assert!(!history.creates_context(&server(1, 1), "a").is_settled());
         end(&mut history, &StartOutcome::Started);

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn even_concurrent_reads_show_the_same_end() {
+    fn concurrent_reads_show_same_end() {
         let end = || job(JobState::Error);
         let error = Some(JobError::new("", "no"));
         let result = Some(Payload::Inline("1".into()));
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_read_sent_before_the_end_was_shown_gets_an_earlier_state() {
+    fn earlier_state_only_for_earlier_read() {
         for (request, rule) in [(2, None), (3, Some("changed"))] {
             let mut history = history();
             read(&mut history, 1);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn started_after_the_end_is_right_only_as_an_acknowledgement() {
+    fn late_started_only_as_acknowledgement() {
         for (request, rule) in [(2, None), (3, Some("changed"))] {
             let mut history = history();
             read(&mut history, 1);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_job_is_found_until_it_expires() {
+    fn acknowledged_job_found_until_expiry() {
         for (request, expired, rule) in [
             (2, false, None),
             (3, true, None),
@@ -328,8 +328,9 @@ mod tests {
         }
     }
 
+    /// A finished job has run, but no more often than its attempts say.
     #[test]
-    fn a_finished_job_has_run_but_no_more_often_than_its_attempts() {
+    fn runs_match_reported_attempts() {
         for (state, runs, attempt, rule) in [
             (JobState::Error, 0, None, None),
             (JobState::Finished, 0, None, Some("never ran")),
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn one_job_runs_for_a_key() {
+    fn one_job_per_key() {
         for (key, second_run, expired, rule) in [
             ("k", "a", false, None),
             ("l", "b", false, None),

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_administrator_resets_the_context_of_another_user() {
+    fn only_administrator_resets_foreign_context() {
         for (user, context, cause) in [
             ("ann", "a", StopCause::Reset),
             ("ann", "b", StopCause::Deleted),
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn each_context_of_the_caller_has_ended_or_is_named() {
+    fn each_context_ends_or_is_named() {
         assert_eq!(
             end(reset_by("ann"), &[]).fails(),
             "exact_resets/not stopped"
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_ends_unless_its_server_does() {
+    fn reset_ends_unless_server_dies() {
         assert!(!reset_by("ann").dies(&server(3, 1)).is_settled());
         assert!(reset_by("ann").dies(&server(2, 1)).is_settled());
         assert!(end(reset_by("ann"), &["a".into()]).is_settled());

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn users_take_turns_with_their_oldest_jobs() {
+    fn users_alternate_with_oldest_jobs() {
         assert_eq!(started(["a1", "b1", "a2"]).verdict(), Ok(()));
         assert_eq!(started(["a1", "a2", "b1"]).fails(), "fair_turns/turn");
         assert_eq!(started(["a2", "b1", "a1"]).fails(), "fair_turns/order");

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_gives_one_answer_to_one_request() {
+    fn one_answer_per_key() {
         for (name, context, rule) in [
             ("a", "1", None),
             ("a", "2", Some("idempotency/other answer")),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_frees_the_key_and_a_success_keeps_it() {
+    fn refusal_frees_key_success_keeps_it() {
         for (outcome, frees, good) in [
             (CallOutcome::Expired, true, true),
             (CallOutcome::Expired, false, false),
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_of_a_contexts_creation_goes_with_it() {
+    fn creation_key_ends_with_context() {
         for (frees, good) in [(true, true), (false, false)] {
             let mut history = History::cluster(Idempotency::default(), vec![]);
             let id = ContextId::new("c");

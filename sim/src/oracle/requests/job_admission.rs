@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_runs_as_many_jobs_as_it_has_slots() {
+    fn running_jobs_limited_by_slots() {
         let mut history = history();
         history
             .performed_effect(101, &performed_effect("j", true))
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_is_to_be_killed_is_not_started() {
+    fn killed_job_is_not_started() {
         for kill in [false, true] {
             let mut history = history();
             let mut job = job_record("a", "j", JobState::Submitted);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn no_job_is_started_while_an_end_is_not_stored() {
+    fn unstored_result_blocks_starts() {
         for good in [true, false] {
             let mut history = history();
             let start = |job| {
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_jobs_are_queued_as_may_be() {
+    fn queued_jobs_are_limited() {
         let mut history = history();
         history.creates_job(&server(2, 1), "a", "k");
         for (job, good) in [("j", true), ("k", false)] {
@@ -388,8 +388,9 @@ mod tests {
         }
     }
 
+    /// A job may leave the queue unseen only while the write that queues it is in flight.
     #[test]
-    fn a_job_may_give_up_its_place_only_while_the_write_that_queues_it_is_in_flight() {
+    fn overtaken_job_may_leave_queue() {
         for is_answered in [false, true] {
             let mut history = history();
             history.creates_job(&server(2, 1), "a", "k");
@@ -405,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_servers_queue_does_not_count() {
+    fn jobs_queued_by_servers_are_exempt() {
         let mut history = history();
         for job in ["k", "l", "m"] {
             let mut record = job_record("a", job, JobState::Submitted);
@@ -418,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_to_be_under_way_is_in_the_store() {
+    fn reported_progress_is_stored() {
         let kill = Request::Kill { job: "j".into() };
         let asks = |history: &mut History, what: &Request, job: &str| {
             let answer = Answer::JobWaiting {

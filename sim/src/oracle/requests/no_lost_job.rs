@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_job_is_waited_for_until_it_is_final() {
+    fn acknowledged_job_is_awaited() {
         let mut history = cluster();
         answers(&mut history, &accepted(JobState::Running));
         assert!(!history.is_settled());
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_job_does_not_vanish_and_is_not_acknowledged_too_early() {
+    fn vanished_or_unvalidated_job() {
         let mut history = cluster();
         answers(&mut history, &accepted(JobState::Running));
         let job = JobId::new("j");
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_was_refused_and_withdrawn_does_not_come_again() {
+    fn withdrawn_job_never_returns() {
         let mut history = cluster();
         let id = ContextId::new("a");
         let job = JobId::new("j");
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_nobody_reported_is_a_violation() {
+    fn unreported_end_is_violation() {
         for state in [JobState::Finished, JobState::Killed] {
             let mut history = cluster();
             history.moves_job(1, "a", "j", state);
@@ -497,8 +497,9 @@ mod tests {
         }
     }
 
+    /// A server that had no time to learn of the job is excused.
     #[test]
-    fn at_the_end_it_can_be_read_at_every_server_that_had_time_to_learn_of_it() {
+    fn finally_readable_at_every_server() {
         for (quiet, settled, good) in [(1_000, false, true), (200_000, true, false)] {
             let mut history = cluster();
             answers(&mut history, &accepted(JobState::Running));
@@ -532,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reported_end_is_stored_in_time() {
+    fn reported_end_stored_in_time() {
         let mut history = cluster();
         reports_the_end(&mut history);
         history.wait(20_000).looks();
@@ -540,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reported_end_is_stored_before_its_driver_says_that_it_has_ended() {
+    fn result_stored_before_driver_end() {
         for (stored, good) in [(true, true), (false, false)] {
             let mut history = cluster();
             reports_the_end(&mut history);

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_decided_soon() {
+    fn operation_is_decided_soon() {
         for (millis, good) in [(5_000, true), (9_000, false)] {
             let mut history = cluster();
             history.creates_call(&server(2, 1), "c");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_advances_pulse() {
+    fn holder_writes_store_heartbeat() {
         let mut history = cluster();
         history.looks();
         assert_eq!(history.fails(), "timely_work/pulse");
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_challenge_is_answered() {
+    fn challenge_is_answered() {
         let mut history = cluster();
         writes_heartbeat(&mut history);
         history
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_checked_before_membership_can_converge() {
+    fn unchecked_before_convergence() {
         let mut history = History::cluster(TimelyWork, vec![]);
         history
             .creates_call(&server(2, 1), "c")

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_job_runs_neither_before_nor_after_the_answer() {
+    fn refused_job_never_runs() {
         let started = PerformedEffect::JobStarted {
             job: JobId::new("j1"),
             driver: driver(9).incarnation,
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_invalid_job_fails_its_validation() {
+    fn only_invalid_job_fails_validation() {
         for (invalid, rule) in [(true, None), (false, Some("valid"))] {
             let mut history = history();
             submit(&mut history, 1, "x", None, invalid);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_mismatch_needs_a_different_request_with_that_key() {
+    fn key_mismatch_needs_conflict() {
         for (name, key, rule) in [
             ("y", "k", None),
             ("x", "k", Some("no conflict")),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_full_server_has_too_many_requests() {
+    fn too_many_needs_full_server() {
         for (others, rule) in [(2, None), (1, Some("not full"))] {
             let mut history = history();
             history.facts.limits.held_max = 2;
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_key_leads_to_the_job_of_another_request() {
+    fn foreign_job_needs_key() {
         for (job, key, rule) in [
             ("j1", None, None),
             ("j2", Some("k"), None),

@@ -139,7 +139,7 @@ mod tests {
     use doyen_core::records::cluster::Generation;
 
     #[test]
-    fn a_candidate_with_proof_claims_in_its_turn() {
+    fn proof_leads_to_timely_claim() {
         for (known, waits, good) in [(3, 250, true), (3, 550, false), (5, 550, true)] {
             let mut history = History::cluster(FastTakeover::default(), vec![]);
             let generation = Generation(3);

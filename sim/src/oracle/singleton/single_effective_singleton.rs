@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_holder_decides_until_the_singleton_moves() {
+    fn ready_holder_decides_until_move() {
         let mut history = cluster();
         history.creates_context(&server(1, 1), "a");
         history.claims(&server(2, 1), &server(2, 1));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_by_another_server_than_the_holder_is_a_violation() {
+    fn only_holder_decides() {
         let mut history = cluster();
         history.creates_context(&server(2, 1), "a");
         assert_eq!(history.fails(), "single_effective_singleton/not the holder");
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_that_has_not_read_decides_nothing() {
+    fn holder_reads_before_deciding() {
         let mut history = cluster();
         history.claims(&server(2, 1), &server(2, 1));
         history.creates_context(&server(2, 1), "a");
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_does_not_follow_its_predecessor_is_a_violation() {
+    fn epochs_are_consecutive() {
         let mut history = cluster();
         let tenure = crate::oracle::support::history::singleton_record(3, &server(2, 1));
         let skipping = history.transaction().put_any(layout().singleton(), tenure);

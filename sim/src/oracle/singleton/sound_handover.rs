@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_successor_is_the_oldest_live_member_with_the_store() {
+    fn oldest_fit_member_succeeds() {
         for (store_ages_ms, silence, successor, expected) in [
             ([0, 0], 0, 2, None),
             ([0, 0], 0, 3, Some("passed over")),
@@ -298,14 +298,14 @@ mod tests {
     }
 
     #[test]
-    fn a_hand_over_under_an_old_roster_is_not_judged() {
+    fn old_roster_is_not_judged() {
         let mut history = leaving_holder([0, 0]);
         history.rosters(&server(3, 1), 4, vec![server(1, 1), server(3, 1)]);
         assert_eq!(hand_over(&mut history, 3), None);
     }
 
     #[test]
-    fn a_member_that_is_known_to_leave_is_no_successor() {
+    fn leaving_member_is_no_successor() {
         for (successor, expected) in [(2, Some("leaving")), (3, None)] {
             let mut history = leaving_holder([0, 0]);
             history.input(2, &Input::Command(Command::Leave));

@@ -265,8 +265,9 @@ mod tests {
         history.writes(&server(holder, 1), &raise);
     }
 
+    /// This applies while a member could take over.
     #[test]
-    fn pulse_does_not_stall_while_a_member_could_take_over() {
+    fn store_heartbeat_does_not_stall() {
         for (candidate, good) in [(true, false), (false, true)] {
             let mut history = cluster();
             if !candidate {
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_singleton_moves_soon_after_the_holders_death() {
+    fn singleton_moves_soon_after_death() {
         let mut history = cluster();
         history.dies(&server(1, 1)).wait(3_000).looks();
         assert_eq!(history.verdict(), Ok(()));
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_take_over_between_two_samples_is_judged() {
+    fn takeover_between_samples_is_judged() {
         for (millis, rule) in [(100, None), (12_000, Some("timely_failover/late"))] {
             let two = server(2, 1);
             let mut history = cluster();
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_holder_serves_soon() {
+    fn new_holder_serves_soon() {
         for (ready, good) in [(true, true), (false, false)] {
             let two = server(2, 1);
             let mut history = cluster();
@@ -315,8 +316,9 @@ mod tests {
         }
     }
 
+    /// This applies once the roster was complete.
     #[test]
-    fn first_starts_do_not_count_once_the_roster_was_complete() {
+    fn first_starts_are_no_disruption() {
         for (millis, rule) in [(3_000, Some("timely_failover/late")), (1_000, None)] {
             let mut history = History::cluster(TimelyFailover::default(), vec![]);
             history.looks().wait(millis).dies(&server(1, 1));
@@ -327,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_or_a_pending_join_counts_as_a_disruption() {
+    fn restart_or_pending_join_disrupts() {
         for again in [true, false] {
             let first = server(1, 1);
             let two = server(2, 1);
@@ -345,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_checked_during_another_fault() {
+    fn another_fault_excuses() {
         let mut history = cluster();
         history
             .fault(0, true, &[3])

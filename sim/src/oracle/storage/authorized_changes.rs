@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_and_administrators_change_an_object() {
+    fn only_owner_or_administrator_changes() {
         let record = json!({"owner": "ann"});
         assert_eq!(verdict("ann", &record), None);
         assert_eq!(verdict(ADMINISTRATOR, &record), None);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upload_changes_neither_owner_nor_grants() {
+    fn upload_keeps_owner_and_grants() {
         let shared = json!({"owner": "ann", "grants": {"roles": {"ml": "use"}}});
         for record in [json!({"owner": "admin"}), shared] {
             assert_eq!(

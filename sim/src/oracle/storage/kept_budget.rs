@@ -117,7 +117,7 @@ mod tests {
     use doyen_core::time::Stamp;
 
     #[test]
-    fn the_published_size_is_true_and_results_move_from_half_of_the_budget() {
+    fn published_size_and_moved_results() {
         let mut job = job_record("a", "j", JobState::Finished);
         job.result = Some(Payload::Inline("1".repeat(100_000)));
         let wrong = |published: u64, budget| {

@@ -69,7 +69,7 @@ mod tests {
     use doyen_core::store::encode;
 
     #[test]
-    fn a_job_takes_its_key_along() {
+    fn key_is_deleted_with_job() {
         for deletes_key in [false, true] {
             let mut history = History::cluster(NoDanglingRecords, Vec::new());
             let job = job_record("a", "j", JobState::Finished);

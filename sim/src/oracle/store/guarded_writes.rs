@@ -292,7 +292,7 @@ mod tests {
     use doyen_core::store::transaction::{Transaction, Version};
 
     #[test]
-    fn what_carries_its_guards_is_fine() {
+    fn guarded_transactions_pass() {
         let mut history = History::cluster(GuardedWrites, vec![]);
         history.creates_call(&server(2, 1), "c");
         history.claims(&server(2, 1), &server(2, 1));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_drops_one_guard_is_seen_even_when_it_is_refused() {
+    fn missing_guard_detected_despite_refusal() {
         let none = || doyen_core::store::transaction::TransactionId("t".into());
         let bare = || Transaction::new(none());
         let two = server(2, 1);
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_writes_under_its_fence_and_only_its_own() {
+    fn driver_writes_own_records_fenced() {
         let id = ContextId::new("a");
         let job = encode(&job_record("a", "j", JobState::Running));
         let first = layout().job(&id, &JobId::new("j"));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_shows_what_was_acknowledged_before_it() {
+    fn read_shows_acknowledged_writes() {
         let stored = |value: &str| Stored {
             value: value.into(),
             version: Default::default(),

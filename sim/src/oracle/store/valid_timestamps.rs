@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_expires_by_a_clock_that_two_answers_confirm() {
+    fn expiry_needs_confirmed_clock() {
         // Its deadline is after 30 s.
         for (leaps, waits, good) in [
             (vec![0], 31_000, true),

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_period_begins_when_the_last_disruption_ends() {
+    fn quiet_period_follows_last_disruption() {
         let mut envelope = Envelope::new(&[pause(), pause()]);
         assert_eq!(envelope.calm_since(), Some(Time::ZERO));
         envelope.fault(at(1), 0, true, &[NodeId(1)]);
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flapping_partition_is_a_constant_change() {
+    fn flapping_is_constant_change() {
         let cut = FaultKind::Cut {
             topology: Topology::MajoritiesRing,
             refuses: false,
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_spared_by_what_hits_another() {
+    fn other_nodes_are_spared() {
         let mut envelope = Envelope::new(&[pause()]);
         envelope.fault(at(1), 0, true, &[NodeId(1)]);
         let second = Duration::from_secs(1);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_fault_with_an_unnamed_end_degrades_a_link_of_every_node() {
+    fn unnamed_link_end_degrades_all() {
         let named = || vec![Target::Oldest];
         for (from, to, spared) in [
             (named(), named(), true),
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_partition_is_steady_and_a_pause_is_not() {
+    fn partition_is_steady_unlike_pause() {
         let second = Duration::from_secs(1);
         let topology = Topology::Isolate(vec![Target::Oldest]);
         let cut = FaultKind::Cut {
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_at_once_does_not_last() {
+    fn instant_fault_does_not_last() {
         let target = Target::Oldest;
         let mut envelope = Envelope::new(&[fault(FaultKind::Leave { target }, None)]);
         envelope.fault(at(1), 0, true, &[NodeId(1)]);
@@ -419,8 +419,9 @@ mod tests {
         assert_eq!(envelope.disrupted_since(at(30), gap), None);
     }
 
+    /// It still ends a quiet period.
     #[test]
-    fn a_self_restart_ends_a_quiet_period_but_is_no_injected_fault() {
+    fn self_restart_is_no_injected_fault() {
         let mut envelope = Envelope::new(&[]);
         envelope.moment(at(1), DEATH, NodeId(1));
         envelope.moment(at(5), ORDERLY | SELF, NodeId(1));
@@ -429,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_names_the_store_affects_it() {
+    fn partition_naming_store_affects_it() {
         let sides = vec![vec![Target::Oldest], vec![Target::Store]];
         let topology = Topology::Sides(sides);
         let cut = FaultKind::Cut {

@@ -198,7 +198,7 @@ mod tests {
     use doyen_core::store::encode;
 
     #[test]
-    fn a_run_without_servers_or_time_need_not_converge() {
+    fn no_servers_or_time_excuses() {
         let mut history = History::cluster(NoPanic, vec![]);
         let stuck = |history: &History| judge(history.now(), &history.facts);
         let rightly = |stuck: Stuck| matches!(stuck, Stuck::Rightly(_));
@@ -214,8 +214,9 @@ mod tests {
         assert!(rightly(stuck(&history)), "no server is alive");
     }
 
+    /// The reads of the final check do not.
     #[test]
-    fn a_request_restarts_the_time_but_the_final_check_does_not() {
+    fn only_requests_restart_the_time() {
         for (phase, wrongly) in [(Phase::Converge, false), (Phase::Final, true)] {
             let mut history = History::cluster(NoPanic, vec![]);
             history.phase(Phase::Converge).wait(200_000).phase(phase);
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_excuses_only_if_it_hits_somebody() {
+    fn missed_kill_excuses_nothing() {
         let owner = owner_of(1);
         for hit in [None, Some(owner.driver)] {
             let mut history = History::cluster(NoPanic, vec![]);
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_record_or_a_seed_node_no_cluster_bootstraps() {
+    fn no_bootstrap_without_seed_node() {
         let mut history = History::new(NoPanic, vec![]);
         history.facts.seeds.insert("s3".into(), vec!["s1".into()]);
         history.begins(3, 1).phase(Phase::Converge).wait(300_000);
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_seed_that_lives_has_its_turn() {
+    fn first_live_seed_sets_turn() {
         let mut history = History::new(NoPanic, vec![]);
         history.begins(1, 1);
         let first = membership_limit(&history.facts);
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_time_has_ended_had_the_time_of_a_lost_driver() {
+    fn ended_attempt_gets_driver_lost_after() {
         let mut history = History::cluster(NoPanic, vec![]);
         history.creates_context(&server(1, 1), "c");
         let starting = records_limit(&history.facts);

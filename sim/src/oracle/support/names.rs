@@ -92,7 +92,7 @@ mod tests {
     use doyen_core::input::RequestId;
 
     #[test]
-    fn processes_are_named_and_numbered_only_if_they_restarted() {
+    fn only_restarted_processes_are_numbered() {
         let mut history = History::cluster(NoPanic, Vec::new());
         history.dies(&server(2, 1)).begins(2, 2);
         let text = format!(
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_named_and_keeps_its_id_once() {
+    fn job_keeps_its_id_once() {
         let history = History::cluster(NoPanic, Vec::new());
         let submit = Request::Submit {
             context: "c1".to_owned(),

@@ -404,7 +404,7 @@ mod tests {
     use doyen_core::store::transaction::TransactionId;
 
     #[test]
-    fn every_record_of_the_layout_has_its_kind() {
+    fn every_record_has_its_kind() {
         let layout = Layout::new(&ClusterId::new("x"));
         let call = CallId::new("a");
         let context = ContextId::new("b");
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transition_has_the_old_and_the_new_value() {
+    fn transition_has_both_values() {
         let mut records = Records::default();
         let layout = Layout::new(&ClusterId::new("x"));
         let store_heartbeat = |count| {

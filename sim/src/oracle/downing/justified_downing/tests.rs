@@ -30,7 +30,7 @@ fn both() -> Vec<Identity> {
 }
 
 #[test]
-fn a_side_that_is_preferred_acts_after_stable_after() {
+fn preferred_side_waits_stable_after() {
     let mut history = cluster();
     history.fault(0, true, &[1, 2, 3]).wait(26_000);
     history.rosters(&server(2, 1), 4, both());
@@ -39,7 +39,7 @@ fn a_side_that_is_preferred_acts_after_stable_after() {
 }
 
 #[test]
-fn no_member_is_downed_early_or_without_cause() {
+fn early_or_needless_downing() {
     let mut history = cluster();
     history.fault(0, true, &[1, 2, 3]).wait(10_000);
     history.rosters(&server(2, 1), 4, both());
@@ -51,7 +51,7 @@ fn no_member_is_downed_early_or_without_cause() {
 }
 
 #[test]
-fn only_a_slow_link_may_have_a_long_backlog() {
+fn backlog_needs_slow_link() {
     // The fault hits the third server. The second downs the first, a member for 36 s.
     for (latency, good) in [(0, false), (500, true)] {
         let link = FaultKind::Link {
@@ -79,7 +79,7 @@ fn only_a_slow_link_may_have_a_long_backlog() {
 }
 
 #[test]
-fn a_server_paused_twice_may_not_have_reconnected_in_between() {
+fn second_pause_excuses_downing() {
     let mut history = cluster();
     history.wait(60_000).pauses(2, true).wait(25_000);
     history
@@ -94,7 +94,7 @@ fn a_server_paused_twice_may_not_have_reconnected_in_between() {
 }
 
 #[test]
-fn a_server_that_just_resumed_downs_no_healthy_member() {
+fn resumed_server_keeps_healthy_members() {
     for (millis, good) in [(200, false), (5_100, true)] {
         let mut history = cluster();
         history.wait(60_000).pauses(2, true).wait(25_000);
@@ -106,7 +106,7 @@ fn a_server_that_just_resumed_downs_no_healthy_member() {
 }
 
 #[test]
-fn a_side_that_is_not_preferred_announces_and_waits() {
+fn other_side_announces_and_waits() {
     let alone = || vec![server(1, 1)];
     let mut history = cluster();
     history.fault(0, true, &[1, 2, 3]).wait(26_000);
@@ -122,7 +122,7 @@ fn a_side_that_is_not_preferred_announces_and_waits() {
 }
 
 #[test]
-fn an_announcement_of_another_spares_the_preferred_side_its_wait() {
+fn foreign_announcement_waives_wait() {
     for (before, after, good) in [
         (true, true, true),
         (true, false, false),
@@ -143,7 +143,7 @@ fn an_announcement_of_another_spares_the_preferred_side_its_wait() {
 }
 
 #[test]
-fn an_announcement_that_was_read_late_spares_the_wait_all_the_same() {
+fn announcement_read_late_waives_wait() {
     // The server was connected with all between the announcement and reading it.
     let mut history = cluster();
     history.reads(2).fault(0, true, &[1, 2, 3]).wait(20_000);
@@ -156,7 +156,7 @@ fn an_announcement_that_was_read_late_spares_the_wait_all_the_same() {
 }
 
 #[test]
-fn a_side_is_made_of_those_that_its_writer_is_connected_with() {
+fn kept_members_are_connected() {
     // All were connected once. The second server downs the first and keeps the third.
     for (senders, rule) in [
         (&[3][..], None),
@@ -177,7 +177,7 @@ fn a_side_is_made_of_those_that_its_writer_is_connected_with() {
 /// One of four servers in a ring is downed. Only then do two others, disconnected all along,
 /// monitor each other.
 #[test]
-fn a_member_marked_unreachable_late_was_disconnected_since_its_silence() {
+fn late_unreachable_counts_from_silence() {
     for (silent, good) in [(26_000, true), (6_000, false)] {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]).wait(26_000 - silent);
@@ -192,7 +192,7 @@ fn a_member_marked_unreachable_late_was_disconnected_since_its_silence() {
 }
 
 #[test]
-fn a_late_commit_is_judged_by_what_its_writer_knew() {
+fn late_commit_judged_as_sent() {
     // The server announced and acted in time, lost the response, and announced again before the
     // store committed its roster.
     for (millis, good) in [(2_100, true), (1_000, false)] {
@@ -208,7 +208,7 @@ fn a_late_commit_is_judged_by_what_its_writer_knew() {
 }
 
 #[test]
-fn an_unresolved_partition_and_a_dead_member_that_stays_are_violations() {
+fn unresolved_partition_and_dead_member() {
     let mut history = cluster();
     history.fault(0, true, &[1, 2, 3]).wait(40_000).looks();
     assert_eq!(history.fails(), "justified_downing/undecided");
@@ -243,7 +243,7 @@ fn receive_heartbeats(history: &mut History, from: &[u16]) {
 }
 
 #[test]
-fn the_time_of_a_decision_counts_from_when_its_writer_was_last_connected_with_all() {
+fn wait_counts_from_full_connectivity() {
     // The downed member has been silent since before the last heartbeat of all.
     for (last, good) in [(&[1, 3][..], false), (&[3][..], true)] {
         let mut history = cluster();
@@ -263,7 +263,7 @@ fn the_time_of_a_decision_counts_from_when_its_writer_was_last_connected_with_al
 }
 
 #[test]
-fn an_announcement_is_void_when_its_writer_was_connected_with_all_since() {
+fn reconnection_voids_announcement() {
     for (last, good) in [(&[1, 3][..], false), (&[3][..], true)] {
         let mut history = cluster();
         history.fault(0, true, &[1, 2, 3]).wait(26_000);
@@ -283,7 +283,7 @@ fn an_announcement_is_void_when_its_writer_was_connected_with_all_since() {
 }
 
 #[test]
-fn a_leaving_member_may_be_removed_at_any_time() {
+fn leaving_member_removed_any_time() {
     let mut history = cluster();
     history
         .input(3, &Input::Command(Command::Leave))
@@ -293,7 +293,7 @@ fn a_leaving_member_may_be_removed_at_any_time() {
 }
 
 #[test]
-fn a_side_that_is_preferred_announces_nothing() {
+fn preferred_side_announces_nothing() {
     let mut history = cluster();
     history.fault(0, true, &[1, 2, 3]).wait(26_000);
     let version = history.facts.records.split.as_ref().unwrap().version;
@@ -314,7 +314,7 @@ fn a_side_that_is_preferred_announces_nothing() {
 }
 
 #[test]
-fn heartbeats_count_only_from_when_the_server_knows_that_it_is_a_member() {
+fn heartbeats_before_admission_are_ignored() {
     // The first server's last heartbeat reaches the second 21 s before it is downed. That is less
     // than `unreachable-after` and `stable-after` together, unless the second was still joining
     // then.

@@ -27,7 +27,7 @@ fn fails_after(history: &mut History, seconds: u64, rule: &str) {
 }
 
 #[test]
-fn a_lasting_partition_must_be_resolved() {
+fn lasting_partition_is_resolved() {
     let mut history = cluster();
     fails_after(history.cuts(&[3], &[1, 2]), 73, "broken link");
     history.rosters(&server(1, 1), 4, vec![server(1, 1), server(2, 1)]);
@@ -35,19 +35,19 @@ fn a_lasting_partition_must_be_resolved() {
 }
 
 #[test]
-fn overlapping_sides_have_time_for_several_downings() {
+fn overlapping_sides_get_more_time() {
     fails_after(cluster().cuts(&[3], &[1]), 126, "broken link");
 }
 
 #[test]
-fn each_change_restarts_the_time() {
+fn each_change_restarts_deadline() {
     let mut history = cluster();
     history.dies(&server(3, 1)).wait(60_000);
     fails_after(history.pauses(2, true), 73, "dead member");
 }
 
 #[test]
-fn the_holder_must_have_the_store_and_be_ready() {
+fn holder_needs_store_and_readiness() {
     let mut history = cluster();
     fails_after(history.store_outage(&[1], true), 73, "no singleton");
     history.claims(&server(2, 1), &server(2, 1));
@@ -57,7 +57,7 @@ fn the_holder_must_have_the_store_and_be_ready() {
 }
 
 #[test]
-fn a_brief_outage_does_not_restart_the_time_of_a_bootstrap() {
+fn brief_outage_keeps_bootstrap_deadline() {
     for (outage, left) in [(2_000, 123 + 5 - 42), (3_000, 123)] {
         let mut history = cluster();
         for number in 1..=3 {
@@ -70,7 +70,7 @@ fn a_brief_outage_does_not_restart_the_time_of_a_bootstrap() {
 }
 
 #[test]
-fn nothing_is_due_without_the_store_or_with_a_wrong_clock() {
+fn no_store_or_wrong_clock_excuses() {
     let mut history = cluster();
     history.store_outage(&[1, 2, 3], true);
     assert_eq!(history.wait(500_000).looks().verdict(), Ok(()));

@@ -41,7 +41,7 @@ fn verdict(history: &mut History) -> String {
 }
 
 #[test]
-fn the_whole_preferred_side_survives_though_it_is_smaller() {
+fn smaller_preferred_side_survives_whole() {
     for (survivors, expected) in [
         (&[1, 2][..], ""),
         (&[3, 4, 5], WRONG),
@@ -54,7 +54,7 @@ fn the_whole_preferred_side_survives_though_it_is_smaller() {
 }
 
 #[test]
-fn without_a_preferred_side_a_largest_one_survives() {
+fn largest_side_survives_by_default() {
     for (side, expected) in [(&[5][..], WRONG), (&[4, 5], ""), (&[3, 4, 5], "")] {
         let mut history = partitioned(side);
         keep(history.dies(&server(1, 1)), side);
@@ -62,8 +62,9 @@ fn without_a_preferred_side_a_largest_one_survives() {
     }
 }
 
+/// A recent change may be unnoticed, but not noticed in part.
 #[test]
-fn a_young_change_may_be_unnoticed_but_not_half_noticed() {
+fn recent_change_is_never_half_noticed() {
     for (age, survivors, expected) in [
         (6_900, &[1, 2, 3, 4][..], ""),
         (4_500, &[1, 2], WRONG),
@@ -81,7 +82,7 @@ fn a_young_change_may_be_unnoticed_but_not_half_noticed() {
 }
 
 #[test]
-fn only_a_long_stall_makes_a_server_dead() {
+fn only_long_stall_counts_as_death() {
     for (stall, expected) in [(1_500, WRONG), (1_600, "")] {
         let mut history = partitioned(&[1, 2]);
         keep(history.pauses(1, true), &[3, 4, 5]);
@@ -90,8 +91,9 @@ fn only_a_long_stall_makes_a_server_dead() {
     }
 }
 
+/// A side has the store if that returns soon after an outage that the writer had too.
 #[test]
-fn a_side_has_the_store_if_it_returns_soon_after_a_common_outage() {
+fn common_outage_is_disregarded() {
     for (without, later, expected) in [
         (&[1, 2, 3][..], 5_000, WRONG),
         (&[1, 2, 3], 5_100, ""),
@@ -106,8 +108,9 @@ fn a_side_has_the_store_if_it_returns_soon_after_a_common_outage() {
     }
 }
 
+/// A slow store excuses a downing only if it was recent and hit a server that matters.
 #[test]
-fn a_slow_store_excuses_only_lately_and_where_it_matters() {
+fn recent_slow_store_excuses() {
     for (node, ago, expected) in [(1, 1_000, ""), (1, 14_000, WRONG), (4, 1_000, WRONG)] {
         let mut history = partitioned(&[1, 2]);
         history.fault(0, true, &[node]).fault(0, false, &[node]);
@@ -117,7 +120,7 @@ fn a_slow_store_excuses_only_lately_and_where_it_matters() {
 }
 
 #[test]
-fn no_side_has_to_wait_for_ever() {
+fn no_side_waits_forever() {
     for (waited, expected) in [(20_900, WRONG), (21_000, "")] {
         let mut history = partitioned(&[1, 2]);
         keep(history.announces(&server(3, 1)).wait(waited), &[3, 4, 5]);

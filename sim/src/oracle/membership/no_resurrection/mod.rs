@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incarnation_asks_to_follow_one_generation() {
+    fn one_join_generation_per_incarnation() {
         let mut history = History::cluster(NoResurrection::default(), vec![]);
         history.begins(4, 1);
         for (generation, good) in [(3, true), (3, true), (4, false)] {
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_member_makes_no_new_join_request() {
+    fn no_new_join_after_removal() {
         let members = |last: u16| (1..=last).map(|number| server(number, 1)).collect();
         for (before, after, good) in [
             // It does not know yet that it was admitted, and repeats its request.
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_server_is_not_shown_as_a_member() {
+    fn removed_server_is_not_shown() {
         for (generation, good) in [(3, true), (4, false)] {
             let mut history = History::cluster(NoResurrection::default(), vec![]);
             history.rosters(&server(1, 1), 4, vec![server(1, 1), server(2, 1)]);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_server_may_briefly_be_shown_as_joining() {
+    fn removed_server_briefly_shown_joining() {
         let mut history = History::cluster(NoResurrection::default(), vec![]);
         history.rosters(&server(1, 1), 4, vec![server(1, 1), server(2, 1)]);
         let mut joiner = member(3, None);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_incarnation_may_join_but_the_old_one_never() {
+    fn only_new_incarnation_rejoins() {
         let mut history = History::cluster(NoResurrection::default(), vec![]);
         let first = server(1, 1);
         let two = server(2, 1);

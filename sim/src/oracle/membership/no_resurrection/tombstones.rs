@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_member_leaves_a_tombstone() {
+    fn dropped_member_leaves_tombstone() {
         for good in [true, false] {
             let mut gossip = Gossip::default();
             let joiner = server(4, 1);

@@ -311,13 +311,13 @@ mod tests {
     }
 
     #[test]
-    fn views_are_as_the_rosters_were() {
+    fn views_match_rosters() {
         let three = vec![member(1, Some(0)), member(2, Some(1)), member(3, Some(2))];
         assert_eq!(looks(vec![view(1, 2, two()), view(1, 3, three)]), Ok(()));
     }
 
     #[test]
-    fn every_kind_of_disagreement_is_seen() {
+    fn every_disagreement_is_detected() {
         let mut holder = view(1, 2, two());
         holder.holder = Some(server(2, 1));
         for (views, rule) in [
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn states_that_differ_under_one_clock_or_cannot_be_are_violations() {
+    fn conflicting_or_invalid_gossip() {
         let mut history = History::cluster(ViewAgreement::default(), vec![]);
         let roster = Roster {
             generation: Generation(3),

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seen_set_names_only_servers_that_sent_the_state() {
+    fn names_only_senders_of_state() {
         for has_sent in [true, false] {
             let mut history = History::cluster(ViewAgreement::default(), vec![]);
             let mut gossip = Gossip::default();

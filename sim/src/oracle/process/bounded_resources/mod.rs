@@ -211,7 +211,7 @@ mod tests {
     use doyen_core::store::transaction::Query;
 
     #[test]
-    fn a_process_that_does_too_much_is_named() {
+    fn excessive_rate_is_reported() {
         for (reads, good) in [(500, true), (5_000, false)] {
             let mut history = History::cluster(BoundedResources::default(), vec![]);
             history.looks().wait(1_000);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_too_large_is_seen() {
+    fn oversized_gossip_is_reported() {
         let mut gossip = Gossip::default();
         for number in 0..80 {
             gossip.version.increment(&server(number, 1));

@@ -137,7 +137,7 @@ mod tests {
     use doyen_core::records::singleton::Epoch;
 
     #[test]
-    fn an_attempt_is_killed_again_after_a_while_or_by_a_new_holder() {
+    fn kill_repeats_after_interval_or_takeover() {
         let kill = Output::Effect(Effect::Kill {
             context: ContextId::new("a"),
             intent: IntentNumber(2),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_not_killed_twice_at_once() {
+    fn job_kill_not_repeated_immediately() {
         for (other, good) in [("other", true), ("job", false)] {
             let mut history = History::cluster(BoundedResources::default(), vec![]);
             history.launches(1, "a", 1, 1);

@@ -35,8 +35,9 @@ fn answer(outcome: CommitOutcome) -> Input {
     Input::Committed { ticket, outcome }
 }
 
+/// A paused process is excused.
 #[test]
-fn a_store_operation_is_answered_once_and_in_time_unless_paused() {
+fn operation_answered_once_in_time() {
     for (answers, paused, wrong) in [
         (1, false, None),
         (0, true, None),
@@ -56,7 +57,7 @@ fn a_store_operation_is_answered_once_and_in_time_unless_paused() {
 }
 
 #[test]
-fn a_commit_is_reported_with_the_stores_outcome() {
+fn commit_outcome_is_true() {
     let committed = CommitOutcome::Committed {
         stamp: Stamp(1_021_000),
     };
@@ -90,7 +91,7 @@ fn a_commit_is_reported_with_the_stores_outcome() {
 }
 
 #[test]
-fn every_server_is_notified_that_pulse_changed() {
+fn store_heartbeat_notifies_every_server() {
     use transaction::Change::{Everything, Record};
     for (last, wrong) in [
         (Record(layout().pulse()), None),
@@ -111,8 +112,9 @@ fn every_server_is_notified_that_pulse_changed() {
     }
 }
 
+/// A partition excuses it.
 #[test]
-fn the_link_to_a_dead_process_goes_down_unless_partitioned() {
+fn dead_peers_link_goes_down() {
     for (down, cut, wrong) in [
         (true, false, None),
         (false, true, None),
@@ -131,7 +133,7 @@ fn the_link_to_a_dead_process_goes_down_unless_partitioned() {
 }
 
 #[test]
-fn heartbeats_arrive_in_order_except_across_a_reconnect() {
+fn heartbeats_ordered_except_across_reconnect() {
     let heartbeat = |sequence| {
         Input::Beat(Beat {
             from: server(2, 1),

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_failure_is_no_outage() {
+    fn late_failure_is_no_outage() {
         for (second, good) in [(5, true), (6, false)] {
             let mut calls = StoreOperations::default();
             let at = |millis| Time::ZERO.after(std::time::Duration::from_millis(millis));

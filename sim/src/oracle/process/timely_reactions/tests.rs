@@ -49,7 +49,7 @@ fn asks_to_read(history: &mut History) {
 }
 
 #[test]
-fn a_holder_answers_every_challenge() {
+fn holder_answers_every_challenge() {
     for (raises, good) in [(true, true), (false, false)] {
         let mut history = cluster_of_three();
         history.challenges(&server(2, 1));
@@ -68,7 +68,7 @@ fn a_holder_answers_every_challenge() {
 }
 
 #[test]
-fn an_answer_to_a_challenge_that_was_not_written_is_given_again() {
+fn failed_challenge_answer_is_retried() {
     let stamp = Stamp(1);
     for (outcome, good) in [
         (CommitOutcome::Committed { stamp }, true),
@@ -93,7 +93,7 @@ fn an_answer_to_a_challenge_that_was_not_written_is_given_again() {
 
 /// The leader also writes a store heartbeat with the roster change that removes a leaving member.
 #[test]
-fn a_write_of_pulse_in_flight_answers_a_challenge() {
+fn heartbeat_in_flight_answers_challenge() {
     let mut history = cluster_of_three();
     let transaction = history
         .fenced()
@@ -122,7 +122,7 @@ fn a_write_of_pulse_in_flight_answers_a_challenge() {
 }
 
 #[test]
-fn a_server_that_may_have_missed_changes_reads_again() {
+fn missed_changes_cause_read() {
     for good in [true, false] {
         let mut history = cluster_of_three();
         history.input(1, &Input::StoreChanged(Change::Everything));
@@ -135,7 +135,7 @@ fn a_server_that_may_have_missed_changes_reads_again() {
 }
 
 #[test]
-fn a_read_in_flight_is_awaited_and_repeated() {
+fn read_in_flight_is_repeated() {
     for good in [true, false] {
         let mut history = cluster_of_three();
         asks_to_read(&mut history);
@@ -150,7 +150,7 @@ fn a_read_in_flight_is_awaited_and_repeated() {
 }
 
 #[test]
-fn a_contact_or_an_old_join_is_answered_in_the_same_step() {
+fn contact_and_old_join_answered_immediately() {
     let version = String::new;
     let join = |generation| Message::Join {
         generation: Generation(generation),
@@ -191,7 +191,7 @@ fn a_contact_or_an_old_join_is_answered_in_the_same_step() {
 }
 
 #[test]
-fn a_membership_change_is_gossiped_to_all_soon() {
+fn membership_change_is_gossiped_soon() {
     for (recipients, good) in [(vec![2, 3], true), (vec![2], false)] {
         let mut history = cluster_of_three();
         let member = server(3, 1);
@@ -236,8 +236,9 @@ fn split(history: &mut History, writer: u16) -> Transaction {
     transaction.put_any(layout().split(), encode(&record))
 }
 
+/// This applies to a server with an unreachable member.
 #[test]
-fn a_server_with_an_unreachable_member_decides_soon_after_an_announcement() {
+fn announcement_forces_decision() {
     for (misses, decides, good) in [
         (true, true, true),
         (true, false, false),
@@ -276,7 +277,7 @@ fn later_roster() -> Message {
 }
 
 #[test]
-fn a_resume_an_own_announcement_or_a_later_roster_waives_the_decision() {
+fn reasons_that_waive_decision() {
     for why in ["resumed", "announced", "later roster"] {
         let mut history = cluster_of_three();
         asks_to_read(&mut history);
@@ -304,7 +305,7 @@ fn a_resume_an_own_announcement_or_a_later_roster_waives_the_decision() {
 }
 
 #[test]
-fn a_driver_dials_every_member_that_it_has_read_of() {
+fn driver_dials_every_member() {
     for (last, good) in [(3, true), (2, false)] {
         let mut history = History::cluster(TimelyReactions::default(), vec![]);
         history.launches(1, "a", 1, 1);
@@ -322,7 +323,7 @@ fn a_driver_dials_every_member_that_it_has_read_of() {
 }
 
 #[test]
-fn a_driver_that_got_no_answer_reads_again() {
+fn driver_retries_failed_read() {
     for (again, good) in [(true, true), (false, false)] {
         let mut history = History::cluster(TimelyReactions::default(), vec![]);
         history.launches(1, "a", 1, 1);

@@ -68,7 +68,7 @@ fn cluster() -> History {
 }
 
 #[test]
-fn an_answer_is_what_the_record_says() {
+fn answer_matches_record() {
     for (reported, good) in [
         (CallOutcome::ContextNotFound, true),
         (CallOutcome::ContextExists, false),
@@ -84,7 +84,7 @@ fn an_answer_is_what_the_record_says() {
 }
 
 #[test]
-fn a_second_answer_is_a_violation() {
+fn second_answer_is_violation() {
     let mut history = cluster();
     asks(&mut history);
     answers(&mut history, Answer::Unknown);
@@ -93,7 +93,7 @@ fn a_second_answer_is_a_violation() {
 }
 
 #[test]
-fn a_request_is_answered_by_the_end_of_its_hold() {
+fn answered_within_timeout() {
     for (millis, good) in [(34_000, true), (36_000, false)] {
         let mut history = cluster();
         asks(&mut history);
@@ -103,7 +103,7 @@ fn a_request_is_answered_by_the_end_of_its_hold() {
 }
 
 #[test]
-fn the_wait_for_a_job_in_an_adhoc_context_counts_from_its_write() {
+fn adhoc_wait_counts_from_write() {
     for (millis, written, good) in [
         (7_000, true, false),
         (5_000, true, true),
@@ -126,7 +126,7 @@ fn the_wait_for_a_job_in_an_adhoc_context_counts_from_its_write() {
 }
 
 #[test]
-fn a_stopping_server_answers_first_and_a_killed_one_need_not() {
+fn only_graceful_stop_answers_first() {
     for (how, good) in [
         (Ended::Killed, true),
         (Ended::Stopped(StopReason::Left), false),
@@ -139,7 +139,7 @@ fn a_stopping_server_answers_first_and_a_killed_one_need_not() {
 }
 
 #[test]
-fn what_was_there_all_the_time_is_not_missing() {
+fn false_not_found() {
     let mut history = cluster();
     history.creates_context(&server(1, 1), "a");
     history.launches(1, "a", 1, 1);
@@ -157,7 +157,7 @@ fn what_was_there_all_the_time_is_not_missing() {
 }
 
 #[test]
-fn no_outcome_is_unknown_in_a_quiet_period() {
+fn no_unknown_in_quiet_period() {
     let mut history = cluster();
     history.wait(60_000);
     asks(&mut history);
@@ -165,8 +165,9 @@ fn no_outcome_is_unknown_in_a_quiet_period() {
     assert_eq!(history.fails(), "no_lost_request/vague in calm");
 }
 
+/// Only on a slow store may such a request time out in a quiet period.
 #[test]
-fn only_a_short_timeout_under_quotas_on_a_slow_store_may_pass_in_a_quiet_period() {
+fn short_timeout_under_quotas_is_excused() {
     for (has_quotas, rate, timeout, is_allowed) in [
         (true, 20, 3, true),
         (false, 20, 3, false),
@@ -185,7 +186,7 @@ fn only_a_short_timeout_under_quotas_on_a_slow_store_may_pass_in_a_quiet_period(
 }
 
 #[test]
-fn a_call_in_progress_has_its_context() {
+fn operation_in_progress_has_context() {
     for (there, good) in [(true, true), (false, false)] {
         let mut history = cluster();
         if there {
@@ -199,7 +200,7 @@ fn a_call_in_progress_has_its_context() {
 }
 
 #[test]
-fn no_server_holds_more_requests_than_it_may() {
+fn open_requests_are_limited() {
     let mut history = cluster();
     history.facts.limits.held_max = 0;
     asks(&mut history);
@@ -209,7 +210,7 @@ fn no_server_holds_more_requests_than_it_may() {
 }
 
 #[test]
-fn a_job_that_is_over_and_never_ran_is_not_accepted() {
+fn ended_unrun_job_is_not_accepted() {
     for never_ran in [true, false] {
         let mut history = cluster();
         submits(&mut history, None);

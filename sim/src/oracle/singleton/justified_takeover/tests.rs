@@ -71,7 +71,7 @@ fn proof(history: &mut History) {
 }
 
 #[test]
-fn a_dead_holder_loses_the_singleton_by_proof() {
+fn dead_holder_replaced_by_proof() {
     let two = server(2, 1);
     let mut history = history();
     history.wait(10_000).dies(&server(1, 1));
@@ -81,7 +81,7 @@ fn a_dead_holder_loses_the_singleton_by_proof() {
 }
 
 #[test]
-fn a_paused_holder_loses_it_by_an_unanswered_challenge() {
+fn paused_holder_replaced_by_challenge() {
     let two = server(2, 1);
     let mut history = history();
     history.wait(10_000).fault(0, true, &[1]).wait(1_000);
@@ -91,7 +91,7 @@ fn a_paused_holder_loses_it_by_an_unanswered_challenge() {
 }
 
 #[test]
-fn a_vacant_holder_is_challenged_at_once_and_loses_it_unanswered() {
+fn vacant_holder_is_challenged_immediately() {
     let two = server(2, 1);
     let member = server(1, 1);
     for (vacant, challenges, rule) in [
@@ -118,7 +118,7 @@ fn a_vacant_holder_is_challenged_at_once_and_loses_it_unanswered() {
 }
 
 #[test]
-fn a_claim_without_a_reason_or_without_its_guard_or_wait_is_a_violation() {
+fn claim_needs_reason_guard_and_wait() {
     let two = server(2, 1);
     let paused = |challenge: bool, wait: u64| {
         let mut history = history();
@@ -141,7 +141,7 @@ fn a_claim_without_a_reason_or_without_its_guard_or_wait_is_a_violation() {
 }
 
 #[test]
-fn a_healthy_holder_keeps_the_singleton() {
+fn healthy_holder_keeps_singleton() {
     let two = server(2, 1);
     let mut history = history();
     history.wait(10_000).challenges(&two).wait(300);
@@ -150,7 +150,7 @@ fn a_healthy_holder_keeps_the_singleton() {
 }
 
 #[test]
-fn a_challenge_follows_silence_and_proof_follows_death() {
+fn early_challenge_and_false_proof() {
     let member = server(1, 1);
     // How long before the challenge it saw the store heartbeat advance, and had a heartbeat.
     for (stalled, silent, good) in [
@@ -182,7 +182,7 @@ fn a_challenge_follows_silence_and_proof_follows_death() {
 }
 
 #[test]
-fn a_store_outage_does_not_count_as_a_stalled_pulse() {
+fn store_outage_is_no_stall() {
     let member = server(1, 1);
     for (since, good) in [(100, false), (5_100, true)] {
         let mut history = history();
@@ -196,7 +196,7 @@ fn a_store_outage_does_not_count_as_a_stalled_pulse() {
 }
 
 #[test]
-fn only_a_leaving_holder_hands_over() {
+fn only_leaving_holder_hands_over() {
     let first = server(1, 1);
     let two = server(2, 1);
     for leaves in [false, true] {
@@ -210,7 +210,7 @@ fn only_a_leaving_holder_hands_over() {
 }
 
 #[test]
-fn a_cluster_is_bootstrapped_again_only_over_a_stalled_pulse() {
+fn rebootstrap_needs_stalled_store_heartbeat() {
     for (millis, is_cut_off, good) in [
         (8_000, false, false),
         (60_000, false, true),
@@ -250,7 +250,7 @@ fn a_cluster_is_bootstrapped_again_only_over_a_stalled_pulse() {
 }
 
 #[test]
-fn a_claim_waits_for_three_times_as_long_as_the_challenge_took() {
+fn claim_waits_three_challenge_latencies() {
     for (took, waits, good) in [
         (1, 250, true),
         (1, 100, false),

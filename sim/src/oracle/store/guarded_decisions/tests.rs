@@ -42,7 +42,7 @@ fn broken(rule: &str) -> Option<String> {
 }
 
 #[test]
-fn removing_a_member_guards_the_singleton() {
+fn removal_guards_singleton() {
     let first = server(1, 1);
     let next = roster_of(vec![server(1, 1), server(2, 1)]);
     let version = |history: &History| history.version_of_cluster();
@@ -53,7 +53,7 @@ fn removing_a_member_guards_the_singleton() {
 }
 
 #[test]
-fn a_new_bootstrap_guards_pulse() {
+fn rebootstrap_guards_store_heartbeat() {
     let newcomer = server(2, 2);
     let next = roster_of(vec![newcomer.clone()]);
     let taken = |history: &History| {
@@ -89,7 +89,7 @@ fn absence_and_presence_are_guarded() {
 }
 
 #[test]
-fn ending_an_attempt_guards_its_driver_status() {
+fn ending_attempt_guards_driver_status() {
     let id = ContextId::new("a");
     let mut context = context_record("a", ContextState::Running, None);
     context.ending = Some(ContextState::Error);
@@ -105,7 +105,7 @@ fn ending_an_attempt_guards_its_driver_status() {
 }
 
 #[test]
-fn a_driver_takes_its_context_for_its_own_intent() {
+fn driver_takes_context_for_own_intent() {
     let id = ContextId::new("a");
     let takes = |intent| bare().put(layout().owner(&id), owner(intent, Some(1)), Version(0));
     assert_eq!(judged(&driver(1), |_| takes(2)), broken("another's intent"));

@@ -76,7 +76,7 @@ fn real_transactions_conform() {
 }
 
 #[test]
-fn edited_transactions_do_not() {
+fn edited_transactions_do_not_conform() {
     let without_checks: Edit = |all| all.retain(|it| !matches!(it, Operation::Check { .. }));
     let without_heartbeat: Edit =
         |all| all.retain(|it| !matches!(it, Operation::Put { version: None, .. }));
@@ -105,7 +105,7 @@ fn edited_transactions_do_not() {
 
 #[cfg(feature = "planted")]
 #[test]
-fn planted_bugs_do_not() {
+fn planted_bugs_do_not_conform() {
     use doyen_core::planted::{Bug, plant};
     for (bug, name, check) in [
         (

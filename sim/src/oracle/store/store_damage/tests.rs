@@ -82,7 +82,7 @@ fn showing(
 }
 
 #[test]
-fn only_a_running_server_that_can_know_must_react() {
+fn only_informed_running_server_must_react() {
     for (age, why, check) in [
         (Some(1), None, "ready"),
         (Some(1), Some(NAMED), "member"),
@@ -99,7 +99,7 @@ fn only_a_running_server_that_can_know_must_react() {
 }
 
 #[test]
-fn a_server_that_remembers_a_cluster_bootstraps_no_other_beside_it() {
+fn no_bootstrap_beside_remembered_cluster() {
     let mut history = rolled_back();
     let loss = history.transaction().delete_any(cluster_key());
     history.store.commit(&loss, Stamp(1));
@@ -112,7 +112,7 @@ fn a_server_that_remembers_a_cluster_bootstraps_no_other_beside_it() {
 }
 
 #[test]
-fn an_alarm_needs_damage_during_the_process() {
+fn alarm_needs_damage_during_process() {
     let alarm = || ClusterEvent::Warning { text: NAMED.into() };
     let mut sound = History::cluster(StoreDamage::default(), vec![]);
     assert_eq!(sound.event(1, alarm()).fails(), "store_damage/false-alarm");
@@ -122,8 +122,9 @@ fn an_alarm_needs_damage_during_the_process() {
     assert_eq!(history.fails(), "store_damage/false-alarm");
 }
 
+/// It writes neither after its seal nor over its successor.
 #[test]
-fn the_damaged_cluster_writes_neither_after_its_seal_nor_over_its_successor() {
+fn damaged_cluster_stops_writing() {
     let mut history = rolled_back();
     let old = history.store.get(&cluster_key()).unwrap().value.clone();
     write(&mut history, |seal| seal.delete_any(layout().singleton()));
@@ -137,7 +138,7 @@ fn the_damaged_cluster_writes_neither_after_its_seal_nor_over_its_successor() {
 }
 
 #[test]
-fn an_ended_job_never_starts_after_a_detected_loss() {
+fn no_rerun_after_detected_loss() {
     let job = Box::new(job_record("c", "j", JobState::Submitted));
     let done = layout().done(&job.id);
     let start = Output::Effect(Effect::StartJob { job });

@@ -24,7 +24,7 @@ fn rule(history: &mut History) -> String {
 }
 
 #[test]
-fn the_lifecycle_of_a_context_and_its_jobs_is_valid() {
+fn normal_lifecycle_is_valid() {
     let mut history = cluster();
     history.takes_context(1, "a");
     history.creates_job(&server(2, 1), "a", "j");
@@ -33,7 +33,7 @@ fn the_lifecycle_of_a_context_and_its_jobs_is_valid() {
 }
 
 #[test]
-fn what_cannot_be_read_is_a_violation() {
+fn unreadable_record_is_violation() {
     let mut history = cluster();
     let damaged = history
         .fenced()
@@ -43,7 +43,7 @@ fn what_cannot_be_read_is_a_violation() {
 }
 
 #[test]
-fn a_transaction_is_carried_out_once() {
+fn transaction_commits_once() {
     let mut history = cluster();
     let same = history
         .transaction()
@@ -63,7 +63,7 @@ fn a_transaction_is_carried_out_once() {
 }
 
 #[test]
-fn states_of_contexts_never_go_back() {
+fn context_state_never_goes_back() {
     let id = ContextId::new("a");
     let mut history = cluster();
     for state in [ContextState::Stopping, ContextState::Running] {
@@ -75,7 +75,7 @@ fn states_of_contexts_never_go_back() {
 }
 
 #[test]
-fn a_context_is_over_with_all_that_belongs_to_it() {
+fn ended_context_leaves_nothing() {
     let id = ContextId::new("a");
     let mut history = cluster();
     let mut record = context_record("a", ContextState::Finished, None);
@@ -93,7 +93,7 @@ fn a_context_is_over_with_all_that_belongs_to_it() {
 }
 
 #[test]
-fn the_last_context_of_a_name_is_the_one_that_ended_last() {
+fn last_name_points_to_latest_end() {
     for (last, good) in [("a", true), ("b", false)] {
         let mut history = cluster();
         let mut record = context_record("a", ContextState::Finished, None);
@@ -108,7 +108,7 @@ fn the_last_context_of_a_name_is_the_one_that_ended_last() {
 }
 
 #[test]
-fn an_owner_is_not_replaced_and_its_intent_rises() {
+fn owner_stays_and_intent_rises() {
     let id = ContextId::new("a");
     for (by, record) in [
         (driver(1), owner(1, Some(2))),
@@ -123,7 +123,7 @@ fn an_owner_is_not_replaced_and_its_intent_rises() {
 }
 
 #[test]
-fn a_driver_status_does_not_go_back() {
+fn driver_status_never_goes_back() {
     let id = ContextId::new("a");
     let mut history = cluster();
     history.takes_context(1, "a");
@@ -141,7 +141,7 @@ fn a_driver_status_does_not_go_back() {
 }
 
 #[test]
-fn a_final_job_is_written_once_and_a_running_one_does_not_vanish() {
+fn job_ends_once_and_never_vanishes() {
     let mut history = cluster();
     history.takes_context(1, "a");
     history.creates_job(&server(2, 1), "a", "j");
@@ -161,7 +161,7 @@ fn a_final_job_is_written_once_and_a_running_one_does_not_vanish() {
 }
 
 #[test]
-fn a_call_is_settled_once_as_its_records_say() {
+fn operation_settles_once_and_consistently() {
     let settle = |history: &mut History, outcome| {
         let record = encode(&call_record("c", CallState::Settled { outcome }));
         let id = CallId::new("c");
@@ -183,7 +183,7 @@ fn a_call_is_settled_once_as_its_records_say() {
 }
 
 #[test]
-fn what_has_long_been_there_counts_against_the_limits() {
+fn old_records_count_against_limits() {
     for (millis, good) in [(1_000, true), (10_000, false)] {
         let mut history = cluster();
         history.facts.limits.contexts_max = 1;
