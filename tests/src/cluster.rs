@@ -317,14 +317,20 @@ impl Cluster {
     /// [`Options::ca_file`] cannot be read.
     #[must_use]
     pub fn api(&self, index: usize) -> Api {
-        let mut client = Client::new(self.servers[index].http_address());
-        if let Some(file) = &self.options.ca_file {
-            client = client.trusting(file).expect("the test wrote this file");
-        }
+        let mut client = self.client(index);
         if let Some(header) = &self.options.authorization {
             client = client.authorized(header);
         }
         Api::new(client)
+    }
+
+    /// The same without a login.
+    pub(crate) fn client(&self, index: usize) -> Client {
+        let client = Client::new(self.servers[index].http_address());
+        match &self.options.ca_file {
+            Some(file) => client.trusting(file).expect("the test wrote this file"),
+            None => client,
+        }
     }
 
     /// These servers with their HTTP addresses, as [`crate::load::Load`] calls them.

@@ -1,8 +1,17 @@
 //! What many tests begin with.
 
+mod builder;
+mod fixture;
+mod tokens;
+
+pub use builder::Builder;
+pub use fixture::Fixture;
+pub use tokens::TokenFile;
+
 use crate::api::{Api, Query};
-use crate::cluster::{Cluster, Options};
-use crate::program::{find_doyen, root, spark_python};
+use crate::cluster::Cluster;
+use crate::program::{root, spark_python};
+use crate::services::zookeeper::{self, ZooKeeper};
 use crate::{leftovers, wheel};
 use anyhow::Result;
 use std::fs;
@@ -17,7 +26,7 @@ pub const SOON: Duration = Duration::from_secs(120);
 ///
 /// # Panics
 /// It does not come up.
-pub async fn cluster(servers: usize) -> Cluster {
+pub async fn cluster(servers: usize) -> Fixture {
     cluster_with(servers, "").await
 }
 
@@ -25,14 +34,23 @@ pub async fn cluster(servers: usize) -> Cluster {
 ///
 /// # Panics
 /// It does not come up.
-pub async fn cluster_with(servers: usize, extra: &str) -> Cluster {
-    let mut options = Options::new(find_doyen(), servers);
-    extra.clone_into(&mut options.extra);
-    options.python = spark_python();
-    match Cluster::start(options).await {
-        Ok(cluster) => cluster,
-        Err(error) => panic!("no cluster: {error:#}"),
-    }
+pub async fn cluster_with(servers: usize, extra: &str) -> Fixture {
+    let mut builder = Fixture::servers(servers).settings(extra);
+    builder.options.python = spark_python();
+    builder.start().await
+}
+
+/// A ZooKeeper of one server.
+///
+/// # Panics
+/// It does not come up.
+pub async fn start_zookeeper() -> ZooKeeper {
+    let options = zookeeper::Options {
+        servers: 1,
+        ..Default::default()
+    };
+    let started = ZooKeeper::start(options, &mut |_| ()).await;
+    started.expect("a ZooKeeper")
 }
 
 /// One of the executables in `demo/jobs`.
@@ -115,7 +133,8 @@ pub fn drivers(cluster: &Cluster) -> Vec<u32> {
 ///
 /// # Panics
 /// Something is left, or does not stop.
-pub async fn stop_clean(mut cluster: Cluster, contexts: &[&str]) {
+pub async fn stop_clean(cluster: impl Into<Fixture>, contexts: &[&str]) {
+    let mut cluster = cluster.into();
     let stop = async {
         let api = cluster.api(0);
         for name in contexts {

@@ -12,6 +12,7 @@ pub mod applications;
 pub mod browser;
 pub mod built;
 pub mod certificates;
+pub mod cli;
 pub mod cluster;
 pub mod events;
 pub mod fixtures;

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
+use std::borrow::BorrowMut;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -72,7 +73,8 @@ impl Running {
     ///
     /// # Errors
     /// The program cannot be started or the files cannot be made.
-    pub fn start(mut command: Command, folder: &Path, name: &str) -> Result<Self> {
+    pub fn start(mut command: impl BorrowMut<Command>, folder: &Path, name: &str) -> Result<Self> {
+        let command = command.borrow_mut();
         let open = |path: &Path| File::options().create(true).append(true).open(path);
         let stdout = folder.join(format!("{name}.out"));
         let stderr = folder.join(format!("{name}.err"));

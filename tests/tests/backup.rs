@@ -9,20 +9,18 @@ mod repair;
 #[path = "backup/support.rs"]
 mod support;
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, drivers, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, drivers, start_zookeeper, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::minio::{BUCKET, Minio};
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::services::zookeeper;
 use doyen_tests::wait;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use support::{Answers, assert_answers, doyen, empty_site, golden, populate, start, submission};
+use support::{Answers, assert_answers, doyen, empty_site, golden, populate, submission};
 
 /// Backs a site up while clients submit jobs, and upload and delete files. Returns the jobs that were
 /// acknowledged before the backup began.
@@ -98,7 +96,7 @@ async fn assert_whole(cluster: &Cluster, acknowledged: &[String]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_under_load_is_restored_beside_itself_and_neither_disturbs_the_other() {
     let mut original = empty_site(1, "");
-    start(&mut original).await;
+    original.start_all().await;
     let api = original.api(0);
     let file = original.path().join("site.backup");
     let answers = populate(&api).await;
@@ -126,7 +124,7 @@ async fn a_site_under_load_is_restored_beside_itself_and_neither_disturbs_the_ot
     let mut copy = empty_site(2, "");
     let restored = doyen(&copy, "restore", &file, &["--json"]).await.json();
     assert_eq!(restored["started_contexts"], json!(["stream"]));
-    start(&mut copy).await;
+    copy.start_all().await;
     let new = copy.api(0);
     assert_answers(&copy.api(1), &answers).await;
     assert_whole(&copy, &acknowledged).await;
@@ -152,7 +150,7 @@ async fn a_site_under_load_is_restored_beside_itself_and_neither_disturbs_the_ot
 /// backed up under load.
 async fn migrate_through(stores: &[String]) {
     let mut site = empty_site(1, "");
-    start(&mut site).await;
+    site.start_all().await;
     let answers = populate(&site.api(0)).await;
     for settings in stores.iter().map(String::as_str).chain([""]) {
         let file = site.path().join("site.backup");
@@ -163,7 +161,7 @@ async fn migrate_through(stores: &[String]) {
         let again = doyen(&next, "restore", &file, &all).await;
         again.assert(1, &["already holds a site"]);
         stop_clean(site, &[CONTEXT]).await;
-        start(&mut next).await;
+        next.start_all().await;
         assert_answers(&next.api(0), &answers).await;
         assert_whole(&next, &acknowledged).await;
         next.api(0)
@@ -188,19 +186,12 @@ async fn a_site_moves_to_postgres_with_its_binaries_and_back() {
 #[needs(Heavy, Java, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_moves_to_zookeeper_and_s3_and_back() {
-    let options = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    let servers = zookeeper::ZooKeeper::start(options, &mut |_| ())
-        .await
-        .unwrap();
+    let servers = start_zookeeper().await;
     let bucket = Minio::start().await.unwrap();
-    let mut site = Options::new(find_doyen(), 1);
-    site.use_zookeeper(&servers.connection_string());
+    let site = Fixture::servers(1).zookeeper(&servers.connection_string());
     let settings = format!(
         "{}doyen.s3 {{ url = \"s3://{BUCKET}\", endpoint = \"http://{}\", credentials-file = {:?} }}",
-        site.extra,
+        site.options().extra,
         bucket.address,
         bucket.credentials_file()
     );
@@ -218,16 +209,17 @@ async fn a_backup_of_format_1_is_restored_with_its_tokens_and_backed_up_again_wh
     let mut file = golden();
     let again = folder.path().join("again.backup");
     for round in ["first", "second"] {
-        let mut options = Options::new(find_doyen(), 1);
-        options.extra = format!(
+        let settings = format!(
             "doyen.token-file = {:?}\nspark.jobserver.dao-cleanup-after = 3650d",
             folder.path().join(round)
         );
-        options.authorization = Some(format!("Bearer {}", expected["token"].as_str().unwrap()));
-        let mut site = Cluster::prepare(options).unwrap();
+        let mut site = Fixture::servers(1)
+            .settings(settings)
+            .bearer(expected["token"].as_str().unwrap())
+            .prepare();
         let restored = doyen(&site, "restore", &file, &["--json"]).await.json();
         assert_eq!(restored["tokens"], "restored");
-        start(&mut site).await;
+        site.start_all().await;
         assert_answers(&site.api(0), &answers).await;
         let job = site
             .api(0)
@@ -257,7 +249,7 @@ async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request(
     doyen(&second, "restore", &golden(), &["--reuse-binaries"])
         .await
         .assert(0, &[]);
-    start(&mut second).await;
+    second.start_all().await;
     let api = second.api(0);
     api.create_process_context(CONTEXT).await.unwrap();
     api.run_job(CONTEXT, "job", "echo", &json!({}))
@@ -270,7 +262,7 @@ async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request(
 async fn a_restored_site_has_livys_batches_and_gives_none_of_the_originals_ids() {
     let mut original = empty_site(1, "");
     let mut copy = empty_site(1, "");
-    start(&mut original).await;
+    original.start_all().await;
     let api = original.api(0);
     let file = original.path().join("site.backup");
     let script = "#!/usr/bin/env python3\nimport time\ntime.sleep(600)\n";
@@ -288,7 +280,7 @@ async fn a_restored_site_has_livys_batches_and_gives_none_of_the_originals_ids()
         .unwrap();
 
     doyen(&copy, "restore", &file, &[]).await.assert(0, &[]);
-    start(&mut copy).await;
+    copy.start_all().await;
     let api = copy.api(0);
     let dead = wait::until("the batch is dead", SOON, async || {
         let state = api.get("/batches/a/state").await.unwrap();

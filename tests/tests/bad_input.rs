@@ -1,9 +1,8 @@
 //! Bad input over HTTP: each with a clear answer, and nothing lost.
 
 use doyen_tests::api::{Api, path};
-use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{
-    CONTEXT, SOON, cluster, cluster_with, prepare_process_context, stop_clean,
+    CONTEXT, Fixture, SOON, cluster, cluster_with, prepare_process_context, stop_clean,
 };
 use doyen_tests::http::Call;
 use doyen_tests::procfs;
@@ -240,7 +239,7 @@ fn bad_configurations() -> Vec<Case> {
 const ECHO: &str = "/jobs?cp=echo&mainClass=x&context=work";
 
 /// A server with a job `echo`, whose result is its configuration.
-async fn echo_cluster(extra: &str) -> Cluster {
+async fn echo_cluster(extra: &str) -> Fixture {
     let cluster = cluster_with(1, extra).await;
     let api = cluster.api(0);
     api.create_process_context(CONTEXT).await.unwrap();

@@ -1,11 +1,9 @@
 //! Servers that cannot start say why, with the remedy, and exit 2 (usage) or 1; peers that are none
 //! of ours are refused.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
-use doyen_tests::running::Running;
-use doyen_tests::{leftovers, wait};
+use doyen_tests::cli::{Ended, Run, Started};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster, prepare_process_context, stop_clean};
+use doyen_tests::{cli, leftovers, wait};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use serde_json::{Value, json};
 use std::fs;
@@ -13,40 +11,15 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
-
-/// How one ended that should not run: its exit code, and what it said.
-struct End {
-    code: Option<i32>,
-    words: String,
-}
 
 /// Starts a server with this configuration file, and waits for its end.
-async fn start(folder: &Path, config: &str) -> End {
+async fn start(folder: &Path, config: &str) -> Ended {
     let file = folder.join("server.conf");
     fs::write(&file, config).unwrap();
-    let mut command = Command::new(find_doyen());
-    command.args(["server", "--config"]).arg(&file);
-    let mut running = Running::start(command, folder, "refused").unwrap();
-    let status = running.wait(SOON).await.unwrap_or_else(|error| {
-        panic!(
-            "{error:#}; it should refuse\n{config}\n{}",
-            running.stderr()
-        )
-    });
+    let server = Started::new(cli::doyen("server --config").arg(&file));
+    let end = server.end_within(SOON).await;
     leftovers::sweep(folder, SOON);
-    End {
-        code: status.code(),
-        words: format!("{}{}", running.stdout(), running.stderr()),
-    }
-}
-
-#[track_caller]
-fn assert_end(end: &End, code: i32, parts: &[&str]) {
-    assert_eq!(end.code, Some(code), "{}", end.words);
-    for part in parts {
-        assert!(end.words.contains(part), "no `{part}` in: {}", end.words);
-    }
+    end
 }
 
 /// A configuration with these lines and a data directory in the folder.
@@ -88,7 +61,7 @@ async fn bad_configurations_exit_2_and_name_file_key_and_form() {
         ),
     ] {
         let end = start(path, &config(path, lines)).await;
-        assert_end(&end, 2, parts);
+        end.assert(2, parts);
     }
 }
 
@@ -97,18 +70,8 @@ async fn config_check_says_the_same_without_starting_anything() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a.conf");
     fs::write(&file, config(folder.path(), "spark.jobserver.port = many")).unwrap();
-    let check = || {
-        let mut command = Command::new(find_doyen());
-        command
-            .args(["config", "check", "--config"])
-            .arg(&file)
-            .output()
-            .unwrap()
-    };
-    let output = check();
-    let words = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(2), "{words}");
-    assert!(words.contains("spark.jobserver.port"), "{words}");
+    let check = || cli::doyen("config check --config").arg(&file).run();
+    check().assert(2, &["spark.jobserver.port"]);
     fs::write(
         &file,
         config(
@@ -117,13 +80,7 @@ async fn config_check_says_the_same_without_starting_anything() {
         ),
     )
     .unwrap();
-    let output = check();
-    let words = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(0), "{words}");
-    assert!(
-        words.contains("8123") && words.contains("some.unknown"),
-        "{words}"
-    );
+    check().assert(0, &["8123", "some.unknown"]);
 }
 
 #[tokio::test]
@@ -144,7 +101,7 @@ async fn a_port_in_use_is_named_with_its_key() {
         ),
     ] {
         let end = start(path, &config(path, &lines)).await;
-        assert_end(&end, 1, &[&port, key]);
+        end.assert(1, &[&port, key]);
     }
 }
 
@@ -160,14 +117,14 @@ async fn a_data_directory_that_cannot_be_used_is_named() {
     // A file where the directory should be: this binds root too, whom permissions do not.
     fs::write(path.join("data"), "in the way").unwrap();
     let end = start(path, &config(path, &lines)).await;
-    assert_end(&end, 1, &[&format!("{}/data", path.display())]);
+    end.assert(1, &[&format!("{}/data", path.display())]);
     fs::remove_file(path.join("data")).unwrap();
     fs::create_dir(path.join("data")).unwrap();
     fs::set_permissions(path.join("data"), fs::Permissions::from_mode(0o500)).unwrap();
     // Permissions then bind the programs that this thread starts, also as root.
     let _ = remove_capability_from_bounding_set(CapabilitySet::DAC_OVERRIDE);
     let end = start(path, &config(path, &lines)).await;
-    assert_end(&end, 1, &[&format!("{}/data", path.display())]);
+    end.assert(1, &[&format!("{}/data", path.display())]);
 }
 
 #[tokio::test]
@@ -185,7 +142,7 @@ async fn a_cache_that_everybody_may_change_is_refused_as_a_wrong_configuration()
         ports[1]
     );
     let end = start(path, &config(path, &lines)).await;
-    assert_end(&end, 2, &["spark.jobserver.daorootdir", "everybody"]);
+    end.assert(2, &["spark.jobserver.daorootdir", "everybody"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -228,12 +185,11 @@ async fn garbage_on_the_cluster_port_hurts_nobody() {
 async fn a_peer_of_another_store_is_refused_and_both_are_named() {
     let ours = cluster(1).await;
     // A server of another data directory that has ours in its seed list.
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = format!(
+    let settings = format!(
         "spark.jobserver.ha.masters += \"{}\"\n",
         ours.server(0).address()
     );
-    let mut other = Cluster::prepare(options).unwrap();
+    let mut other = Fixture::servers(1).settings(settings).prepare();
     other.start_server(0).unwrap();
     let told = wait::until("the refusal is told", SOON, async || {
         let log = other
@@ -268,8 +224,8 @@ async fn a_log_that_cannot_be_written_ends_nobody() {
     let lines = "foo.bar = 1\nspark.jobserver.bind-address = 203.0.113.1";
     fs::write(&file, config(path, lines)).unwrap();
     let full = fs::File::options().write(true).open("/dev/full").unwrap();
-    let mut command = Command::new(find_doyen());
-    command.args(["server", "--config"]).arg(&file).stderr(full);
+    let mut command = cli::doyen("server --config");
+    command.arg(&file).stderr(full);
     let ended = tokio::task::spawn_blocking(move || command.status());
     let status = tokio::time::timeout(SOON, ended).await.unwrap().unwrap();
     assert_eq!(status.unwrap().code(), Some(1));
@@ -278,7 +234,7 @@ async fn a_log_that_cannot_be_written_ends_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_waits_for_healthz_only_is_served() {
-    let mut cluster = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+    let mut cluster = Fixture::servers(1).prepare();
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);
     wait::until("/healthz answers", SOON, async || {

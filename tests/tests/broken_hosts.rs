@@ -5,10 +5,9 @@ use crate::health::{assert_gone, assert_named};
 use anyhow::ensure;
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, SOON, stop_clean};
 use doyen_tests::http::{Call, Reply};
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::{running, wait};
 use hyper::Method;
@@ -19,10 +18,10 @@ use std::process::Command;
 const LOCAL: [(&str, &str); 1] = [("doyen.placement", "local")];
 
 /// Its binary `job` has 3 MB, which a host needs twice, and adds a line to the file `runs`.
-async fn site(postgres: &Postgres, servers: usize) -> (Cluster, Vec<Disk>) {
-    let mut options = Options::new(find_doyen(), servers);
-    options.use_postgres(&postgres.url(postgres.port));
-    let mut cluster = Cluster::prepare(options).unwrap();
+async fn site(postgres: &Postgres, servers: usize) -> (Fixture, Vec<Disk>) {
+    let mut cluster = Fixture::servers(servers)
+        .postgres(&postgres.url(postgres.port))
+        .prepare();
     let shared = cluster.data_dir();
     let all = Vec::from_iter(0..servers);
     fs::create_dir(&shared).unwrap();
@@ -168,9 +167,10 @@ async fn one_server_tells_its_own_faults_from_those_of_users() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = "spark.home = /no/spark\nspark.context-settings.doyen.engine = process".into();
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .settings("spark.home = /no/spark\nspark.context-settings.doyen.engine = process")
+        .start()
+        .await;
     let api = cluster.api(0);
     let server = cluster.server(0).address();
     let spark = ("doyen.engine", "spark");

@@ -4,8 +4,7 @@ mod kubernetes;
 mod yarn;
 
 use doyen_tests::api::{Api, Query};
-use doyen_tests::cluster::Options;
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Builder, Fixture};
 use doyen_tests::wait;
 use serde_json::Value;
 use std::fs;
@@ -18,16 +17,14 @@ const SPARK_SOON: Duration = Duration::from_secs(300);
 const SECRET: (&str, &str) = ("hadoop.fs.s3a.secret.key", "hunter2-of-the-context");
 
 /// One server in cluster mode with this master and these context settings.
-fn options(python: &Path, folder: &Path, master: &str, settings: &str) -> Options {
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_spark(python).unwrap();
+fn options(python: &Path, folder: &Path, master: &str, settings: &str) -> Builder {
     let seconds = SPARK_SOON.as_secs();
-    options.extra = format!(
+    let builder = Fixture::servers(1).spark(python).settings(format!(
         "spark {{ master = \"{master}\", submit.deployMode = cluster }}\n\
          doyen.cluster-mode.work-dir = {folder:?}\n\
          spark.context-settings {{\nforked-jvm-init-timeout = {seconds}s\n\
          context-init-timeout = {seconds}s\n{settings}\n}}\n"
-    );
+    ));
     let conf = folder.join("spark-conf");
     fs::create_dir(&conf).unwrap();
     // Spark's scripts source this file, and then `exec` the JVM.
@@ -36,11 +33,9 @@ fn options(python: &Path, folder: &Path, master: &str, settings: &str) -> Option
         folder.join("lose-answer")
     );
     fs::write(conf.join("spark-env.sh"), script).unwrap();
-    options.environment.extend([
-        ("SPARK_CONF_DIR".to_owned(), conf.display().to_string()),
-        ("SPARK_LOCAL_IP".to_owned(), "127.0.0.1".to_owned()),
-    ]);
-    options
+    builder
+        .env("SPARK_CONF_DIR", conf)
+        .env("SPARK_LOCAL_IP", "127.0.0.1")
 }
 
 /// The next `spark-submit` submits, and is killed before it can report that. The returned file

@@ -7,13 +7,11 @@ mod spark_ui;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use doyen_tests::api::{Api, encode, path};
 use doyen_tests::browser::Browser;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{self, SOON, cluster, cluster_with, executable, stop_clean};
+use doyen_tests::fixtures::{self, Fixture, SOON, cluster, cluster_with, executable, stop_clean};
 use doyen_tests::follow::Follower;
 use doyen_tests::http::Call;
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{self, Fault};
 use doyen_tests::{ports, wait};
 use serde_json::json;
@@ -242,7 +240,7 @@ async fn inspect_lists_and_context(visitor: &Visitor) {
 }
 
 /// A server that allows two followers, and the page of a long job in its context `etl`.
-async fn long_job() -> (Cluster, String) {
+async fn long_job() -> (Fixture, String) {
     let cluster = cluster_with(1, "doyen.max-followers = 2").await;
     let api = cluster.api(0);
     api.create_process_context("etl").await.unwrap();
@@ -344,9 +342,9 @@ async fn open_pages_report_a_dead_driver_a_dead_server_and_their_own_outage() {
 
 #[tokio::test]
 async fn the_overview_explains_an_unavailable_store() {
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_zookeeper(&format!("127.0.0.1:{}", ports::free(1).unwrap()[0]));
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = Fixture::servers(1)
+        .zookeeper(&format!("127.0.0.1:{}", ports::free(1).unwrap()[0]))
+        .prepare();
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);
     let overview = async || api.get("/").await.map_err(|error| format!("{error:#}"));
@@ -385,10 +383,11 @@ class Waits(SparkJob):
 #[needs(Heavy, Spark, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_spark_job_shows_its_progress_and_its_context_its_named_objects_and_the_spark_ui() {
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = "spark.context-settings.context-init-timeout = 300s".to_owned();
-    options.python = Some(Need::Spark.python());
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .settings("spark.context-settings.context-init-timeout = 300s")
+        .python(Need::Spark.python())
+        .start()
+        .await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let api = &visitor.api;
     let upload = Call::post("/binaries/slow", SPARK_JOB).header("content-type", "text/x-python");

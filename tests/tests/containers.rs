@@ -1,10 +1,9 @@
 //! Servers in containers on one kernel: one boot id, and each sees only its own processes.
 
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{SOON, drivers};
+use doyen_tests::cli::{self, Run};
+use doyen_tests::fixtures::{Fixture, SOON, drivers};
 use doyen_tests::load::{ORDERS, Stream};
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault as Signal, send};
 use doyen_tests::site::{Fault, Site, Who};
 use serde_json::Value;
@@ -14,10 +13,10 @@ use std::time::Duration;
 const LEASE: &str = "1h";
 
 async fn site() -> Site {
-    let mut options = Options::new(find_doyen(), 2);
-    options.in_containers = true;
-    options.extra = "custom-downing.stable-after = 120s".to_owned();
-    Site::start(options, 1, false).await.unwrap()
+    let builder = Fixture::servers(2)
+        .in_containers()
+        .settings("custom-downing.stable-after = 120s");
+    Site::start(builder.into_options(), 1, false).await.unwrap()
 }
 
 /// A context with a restart policy on the singleton holder, and a job that runs for ever.
@@ -47,11 +46,10 @@ fn the_images_variable_is_checked_with_the_configuration() {
     let folder = tempfile::tempdir().unwrap();
     let data_dir = format!("doyen.data-dir={}", folder.path().display());
     for (value, is_valid) in [("1", true), ("FALSE", true), ("", true), ("maybe", false)] {
-        let mut check = std::process::Command::new(find_doyen());
-        check.args(["config", "check", "--skip-host-checks", "--set", &data_dir]);
-        let output = check.env("DOYEN_STOP_DRIVERS", value).output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert_eq!(output.status.success(), is_valid, "{value}: {said}");
+        let mut check = cli::doyen("config check --skip-host-checks --set");
+        let output = check.arg(&data_dir).env("DOYEN_STOP_DRIVERS", value).run();
+        let said = output.text();
+        assert_eq!(output.is_ok(), is_valid, "{value}: {said}");
         assert!(is_valid || said.contains("DOYEN_STOP_DRIVERS"), "{said}");
     }
 }

@@ -3,9 +3,8 @@
 mod nginx;
 
 use anyhow::{Context, ensure};
-use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{
-    CONTEXT, SOON, cluster_with, drivers, prepare_process_context, stop_clean,
+    CONTEXT, Fixture, SOON, cluster_with, drivers, prepare_process_context, stop_clean,
 };
 use doyen_tests::hosts::Host;
 use doyen_tests::http::{Call, Client};
@@ -177,7 +176,7 @@ async fn server_driver_and_store_survive_sighup() {
 #[needs(Monit)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
-    let mut cluster = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+    let mut cluster = Fixture::servers(1).prepare();
     fs::create_dir(cluster.path().join("conf.d")).unwrap();
     let server = cluster.server(0);
     let shipped = monit::shipped(cluster.path(), &server.config, server.http).unwrap();

@@ -1,14 +1,14 @@
 //! `doyen doctor` on sound and broken sites. Every address here is a loopback port of the test's own.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{cluster, stop_clean};
+use doyen_tests::cli::Run;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, cluster, stop_clean};
 use doyen_tests::needs::Need;
-use doyen_tests::ports;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::run;
 use doyen_tests::services::minio::{BUCKET, Minio};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
+use doyen_tests::{cli, ports};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -18,8 +18,8 @@ use std::path::Path;
 use std::process::Command;
 
 /// A site of which no server runs.
-fn site(servers: usize) -> Cluster {
-    Cluster::prepare(Options::new(find_doyen(), servers)).unwrap()
+fn site(servers: usize) -> Fixture {
+    Fixture::servers(servers).prepare()
 }
 
 pub(crate) struct Report(Value);
@@ -30,21 +30,20 @@ impl Report {
     }
 
     fn of_file(config: &Path, flags: &[&str], settings: &[&str]) -> Self {
-        let mut command = Command::new(find_doyen());
+        let mut command = cli::doyen("doctor");
         command.env_remove("SPARK_HOME");
         Self::of_command(command, config, flags, settings)
     }
 
     fn of_command(mut command: Command, config: &Path, flags: &[&str], settings: &[&str]) -> Self {
-        command.args(["doctor", "--json", "--config"]).arg(config);
-        command.args(flags);
+        command.args(["--json", "--config"]).arg(config).args(flags);
         command.args(settings.iter().map(|one| format!("--set={one}")));
-        let output = command.output().unwrap();
-        let report = serde_json::from_slice(&output.stdout);
+        let output = command.run();
+        let report = serde_json::from_str(&output.stdout);
         let report: Value = report.unwrap_or_else(|_| panic!("{output:?}"));
         let checks = report["checks"].as_array().unwrap();
         let has_failed = checks.iter().any(|check| check["verdict"] == "fail");
-        assert_eq!(output.status.code(), Some(has_failed.into()));
+        assert_eq!(output.code, Some(has_failed.into()));
         assert_eq!(report["ok"], !has_failed);
         for check in checks {
             assert_eq!(check["remedy"].is_null(), check["verdict"] == "ok");
@@ -89,7 +88,7 @@ fn a_keytab_of_the_store_that_may_impersonate_is_named_if_drivers_would_get_it()
     let empty = site.path().join("empty");
     fs::write(&empty, "").unwrap();
     let check = |setting: &str| {
-        let mut doctor = Command::new(find_doyen());
+        let mut doctor = cli::doyen("doctor");
         doctor.env("HADOOP_CONF_DIR", site.path());
         doctor.env("KRB5_CONFIG", &empty);
         let settings = [
@@ -146,7 +145,7 @@ fn places_where_tables_can_be_lost_are_named() {
         fs::write(home.join(file), "JAVA_VERSION=\"17\"").unwrap();
     }
     let check = |servers, settings: &[&str], verdict, evidence| {
-        let mut doctor = Command::new(find_doyen());
+        let mut doctor = cli::doyen("doctor");
         doctor.env("SPARK_HOME", home).env("JAVA_HOME", home);
         Report::of_command(doctor, &site(servers).server(0).config, &[], settings)
             .has("tables", verdict, evidence);
@@ -194,7 +193,7 @@ fn a_spark_and_java_that_cannot_serve_the_site_fail() {
         {
             fs::write(home.join(file), format!("JAVA_VERSION=\"{java}\"")).unwrap();
         }
-        let mut doctor = Command::new(find_doyen());
+        let mut doctor = cli::doyen("doctor");
         doctor.env("SPARK_HOME", home).env("JAVA_HOME", home);
         Report::of_command(doctor, &site.server(0).config, &[], settings)
     };
@@ -227,7 +226,7 @@ fn a_spark_and_java_that_cannot_serve_the_site_fail() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_servers_are_asked_and_their_seed_lists_compared() {
     let cluster = cluster(2).await;
-    let other = format!("http://{}", cluster.server(1).http_address());
+    let other = cluster.url(1);
     Report::of(&cluster, &[], &[]).has("seeds", "skip", "not compared");
     Report::of(&cluster, &["--url", &other], &[])
         .has("http-port", "ok", "in use by this server")

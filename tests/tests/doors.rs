@@ -2,8 +2,8 @@
 
 use crate::connect::start_servers;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, prepare_spark_context, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, CONTEXT, Fixture, SOON, prepare_spark_context, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::{self, JobApi, SCALA_EXAMPLES};
 use doyen_tests::livy::{Session, expect};
@@ -27,20 +27,16 @@ spark = SparkSession.builder.remote(sys.argv[1]).getOrCreate()
 spark.range(100).selectExpr("sum(id) as total").write.json(sys.argv[2])
 "#;
 
-fn options() -> Options {
-    let mut options = Options::new(find_doyen(), 2);
-    options.python = Some(Need::Spark.python());
-    options.extra = jvm::SHORT_RUN.to_owned();
-    options
+fn options() -> Builder {
+    Fixture::servers(2)
+        .python(Need::Spark.python())
+        .settings(jvm::SHORT_RUN)
 }
 
 /// Runs a command in the context; returns its output.
 fn doyen(cluster: &Cluster, verb: &str, arguments: &[&str]) -> String {
-    let mut command = Command::new(find_doyen());
-    command
-        .args([verb, "--context", CONTEXT])
-        .current_dir(root());
-    command.arg(format!("--url=http://{}", cluster.server(1).http_address()));
+    let mut command = cluster.doyen_at(1, verb);
+    command.args(["--context", CONTEXT]).current_dir(root());
     run(command.args(arguments)).unwrap().replace('\r', "")
 }
 
@@ -48,7 +44,7 @@ fn doyen(cluster: &Cluster, verb: &str, arguments: &[&str]) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_applications_and_sql_share_a_context() {
     let job_api = JobApi::without_archive(find_doyen(), &Need::Spark.python()).unwrap();
-    let cluster = Cluster::start(options()).await.unwrap();
+    let cluster = options().start().await;
     let api = cluster.api(0);
     api.upload_jar("scala", job_api.jar(SCALA_EXAMPLES).unwrap())
         .await
@@ -86,9 +82,11 @@ async fn jobs_applications_and_sql_share_a_context() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn livy_runs_a_statement_and_a_batch() {
     let folder = tempfile::tempdir().unwrap();
-    let mut options = options();
-    options.extra += &format!("doyen.livy.local-folders = [{:?}]\n", folder.path());
-    let cluster = Cluster::start(options).await.unwrap();
+    let builder = options().settings(format!(
+        "doyen.livy.local-folders = [{:?}]\n",
+        folder.path()
+    ));
+    let cluster = builder.start().await;
     let api = cluster.api(0);
     let session = Session::create(&api, &json!({"kind": "pyspark"}))
         .await

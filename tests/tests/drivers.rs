@@ -1,8 +1,8 @@
 //! Drivers are processes of their own: they outlive servers, and their engines do not outlive them.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster, drivers, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{
+    CONTEXT, Fixture, SOON, cluster, drivers, prepare_process_context, stop_clean,
+};
 use doyen_tests::running::{Fault, send};
 use doyen_tests::{leftovers, procfs, wait};
 use serde_json::json;
@@ -193,18 +193,19 @@ async fn a_killed_job_is_gone_and_its_slot_is_free() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_knows_the_variables_of_the_configuration_and_does_not_show_them() {
-    let mut options = Options::new(find_doyen(), 1);
     // Without it the driver refuses the file, or its server the driver.
-    options.extra = "doyen.cluster-name = ${DOYEN_TEST_SECRET}".to_owned();
-    options.environment = vec![("DOYEN_TEST_SECRET".to_owned(), "hunter2".to_owned())];
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .settings("doyen.cluster-name = ${DOYEN_TEST_SECRET}")
+        .env("DOYEN_TEST_SECRET", "hunter2")
+        .start()
+        .await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let shown = std::fs::read(format!("/proc/{}/environ", drivers(&cluster)[0])).unwrap();
     assert!(!String::from_utf8_lossy(&shown).contains("hunter2"));
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
-async fn cluster_with_one_slot() -> Cluster {
+async fn cluster_with_one_slot() -> Fixture {
     let extra = "spark.jobserver.max-jobs-per-context = 1";
     let cluster = doyen_tests::fixtures::cluster_with(1, extra).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();

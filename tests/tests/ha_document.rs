@@ -38,7 +38,7 @@ const SPARK_SOON: Duration = Duration::from_secs(240);
 const PATIENCE: &str = "spark.context-settings.context-init-timeout = 240s\n";
 
 /// What ends first stands first.
-struct Site {
+struct BookDeployment {
     proxy: HaProxy,
     monits: Vec<Monit>,
     zookeeper: ZooKeeper,
@@ -48,7 +48,7 @@ struct Site {
     folder: TempDir,
 }
 
-impl Site {
+impl BookDeployment {
     /// Without a `master`, one is started. `extra` is further configuration.
     async fn start(network: Network, python: &Path, master: Option<&str>, extra: &str) -> Self {
         let folder = tempfile::Builder::new().prefix("doyen-ha-").tempdir();
@@ -177,7 +177,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for BookDeployment {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for index in 0..2 {
@@ -233,7 +233,7 @@ async fn callers_of_the_documents_site_notice_nothing_whatever_breaks() {
     let network = Network::create(7).unwrap();
     let begun = Instant::now();
     let now = |what: &str| eprintln!("{:5.1} s: {what}", begun.elapsed().as_secs_f64());
-    let mut site = Site::start(network, &Need::Spark.python(), None, PATIENCE).await;
+    let mut site = BookDeployment::start(network, &Need::Spark.python(), None, PATIENCE).await;
     site.all_up().await;
     now("all up");
     let proxy = Api::new(Client::new(site.proxy.address()));

@@ -2,10 +2,8 @@
 
 use crate::doctor::Report;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, stop_clean};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster_with, stop_clean};
 use doyen_tests::http::{Call, Reply};
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::wait;
@@ -57,10 +55,11 @@ async fn results_outgrow_zookeeper(jobs: usize, budget_mib: u64, heap_mib: Optio
         ..Default::default()
     };
     let store = ZooKeeper::start(wanted, &mut |_| {}).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.extra = format!("{SLOTS}doyen.store-budget = {budget_mib}m\n");
-    options.use_zookeeper(&store.connection_string());
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(2)
+        .settings(format!("{SLOTS}doyen.store-budget = {budget_mib}m\n"))
+        .zookeeper(&store.connection_string())
+        .start()
+        .await;
     let holder = cluster.holder().await.unwrap();
     let api = cluster.api(1 - holder);
     prepare(&api).await;
@@ -226,10 +225,11 @@ async fn an_old_snapshot_in_postgresql_is_reported_with_its_process() {
     let commits =
         "DO $$ BEGIN FOR i IN 1..10000 LOOP PERFORM txid_current(); COMMIT; END LOOP; END $$";
     store.sql(commits).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra.push_str("doyen.store-budget = 1g\n");
-    options.use_postgres(&url);
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .settings("doyen.store-budget = 1g\n")
+        .postgres(&url)
+        .start()
+        .await;
     let holder = format!("process {pid} of PostgreSQL holds a snapshot");
     until_shown(&cluster.api(0), "/readyz", &holder).await;
     Report::of(&cluster, &[], &[]).has("headroom", "warn", &holder);

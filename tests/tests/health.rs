@@ -4,15 +4,16 @@ use crate::reference::{self, code};
 use anyhow::{Result, bail, ensure};
 use doyen_support::health::{Cause, Severity};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, cluster, stop_clean};
-use doyen_tests::program::{find_doyen, root};
-use doyen_tests::running::{Running, run};
+use doyen_tests::cli::Run;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, SOON, cluster, stop_clean};
+use doyen_tests::program::root;
+use doyen_tests::running::Running;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::{ports, wait};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const RULES: &str = "docs/deploy/prometheus-rules.yml";
 
@@ -185,10 +186,10 @@ fn each_cause_fires_its_alert_and_no_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unavailable_stores_are_named() {
     let port = ports::free(1).unwrap()[0];
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_postgres(&format!("postgres://doyen@127.0.0.1:{port}/postgres"));
-    options.extra.push_str("doyen.binary-store = postgres\n");
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = Fixture::servers(1)
+        .postgres(&format!("postgres://doyen@127.0.0.1:{port}/postgres"))
+        .settings("doyen.binary-store = postgres\n")
+        .prepare();
     cluster.start_server(0).unwrap();
     let port = port.to_string();
     tokio::join!(
@@ -201,9 +202,8 @@ async fn unavailable_stores_are_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drain_of_the_last_server_is_named() {
     let cluster = cluster(1).await;
-    let url = cluster.api(0).client().url("");
-    let mut drain = Command::new(find_doyen());
-    run(drain.args(["drain", &cluster.server(0).address(), "--url", &url])).unwrap();
+    let drain = format!("drain {}", cluster.server(0).address());
+    cluster.doyen_at(0, &drain).run().ok();
     assert_named(&cluster, 0, Cause::NoUsableServer, "is drained").await;
     stop_clean(cluster, &[]).await;
 }
@@ -212,9 +212,8 @@ async fn a_drain_of_the_last_server_is_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_only_reads_is_named() {
     let postgres = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_postgres(&postgres.url(postgres.port));
-    let cluster = Cluster::start(options).await.unwrap();
+    let builder = Fixture::servers(1).postgres(&postgres.url(postgres.port));
+    let cluster = builder.start().await;
     // A reason that Doyen has no cause for.
     let forbid = "ALTER TABLE doyen_store ADD CONSTRAINT never CHECK (false) NOT VALID";
     postgres.sql(forbid).unwrap();

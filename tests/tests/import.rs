@@ -7,13 +7,11 @@ mod rest;
 #[path = "import/zookeeper.rs"]
 mod zookeeper;
 
+use doyen_tests::cli::{Ended, Started};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::SOON;
-use doyen_tests::program::find_doyen;
-use doyen_tests::running::Running;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use std::process::Command;
 use std::sync::LazyLock;
 use time::macros::format_description;
 use time::{Duration, OffsetDateTime, UtcOffset};
@@ -21,44 +19,16 @@ use time::{Duration, OffsetDateTime, UtcOffset};
 /// The Java serialization of the string `done`.
 const DONE: &[u8] = b"\xAC\xED\x00\x05t\x00\x04done";
 
-/// How an import ended.
-struct Ended {
-    code: i32,
-    stdout: String,
-    stderr: String,
-}
-
-impl Ended {
-    #[track_caller]
-    fn assert_failed(&self, code: i32, words: &str) {
-        assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);
-        assert!(self.stderr.contains(words), "{}", self.stderr);
-    }
-
-    #[track_caller]
-    fn report(&self, code: i32) -> Value {
-        assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);
-        serde_json::from_str(&self.stdout).unwrap()
-    }
-}
-
 /// Runs `doyen import` into this cluster.
 async fn import(cluster: &Cluster, arguments: &[&str]) -> Ended {
-    let mut command = Command::new(find_doyen());
-    command
-        .args(["import", "--config"])
-        .arg(&cluster.server(0).config);
+    let mut command = cluster.doyen("import");
     command
         .args(arguments)
         .env_remove("HADOOP_CONF_DIR")
         .env_remove("HADOOP_HOME");
-    let folder = tempfile::tempdir().unwrap();
-    let mut running = Running::start(command, folder.path(), "import").unwrap();
-    Ended {
-        code: running.wait(SOON).await.unwrap().code().unwrap(),
-        stdout: running.stdout(),
-        stderr: running.stderr(),
-    }
+    let ended = Started::new(command).end_within(SOON).await;
+    assert!(ended.code.is_some(), "{ended:?}");
+    ended
 }
 
 /// Writes spark-jobserver's configuration file, and returns its path.

@@ -1,11 +1,9 @@
 //! `/metrics`, and the alert rules, the dashboard and the manual's table that are made for it.
 
-use crate::access::support::TokenFile;
 use crate::reference::{self, code};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, cluster, drivers, executable, stop_clean};
-use doyen_tests::program::{find_doyen, root};
+use doyen_tests::fixtures::{Fixture, SOON, cluster, drivers, executable, stop_clean};
+use doyen_tests::program::root;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::debian;
 use doyen_tests::{ports, wait};
@@ -100,11 +98,13 @@ fn check_against_the_shipped_files(scrape: &str) {
 async fn a_scrape_shows_jobs_and_restarts_and_has_all_that_the_shipped_files_name() {
     let limits = "spark.jobserver.max-jobs-per-context = 1\ndoyen.max-queued-jobs-per-context = 4";
     let quota = "doyen.quotas.default.jobs = 4, doyen.access.protect-metrics = off";
-    let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 1);
-    options.authorization = Some(format!("Bearer {}", tokens.add("secret", &["*"])));
-    options.extra = format!("{}{limits}\n{quota}", tokens.settings());
-    let cluster = Cluster::start(options).await.unwrap();
+
+    let cluster = Fixture::servers(1)
+        .login("secret")
+        .settings(limits)
+        .settings(quota)
+        .start()
+        .await;
     let api = cluster.api(0);
     let long = executable("long_job").unwrap();
     api.upload_executable("secret", long).await.unwrap();
@@ -167,9 +167,8 @@ async fn a_scrape_shows_a_take_over() {
 #[tokio::test]
 async fn a_server_without_its_store_can_be_scraped() {
     let port = ports::free(1).unwrap()[0];
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_zookeeper(&format!("127.0.0.1:{port}"));
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let builder = Fixture::servers(1).zookeeper(&format!("127.0.0.1:{port}"));
+    let mut cluster = builder.prepare();
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);
     let failures = r#"doyen_store_failures_total{operation="read"}"#;

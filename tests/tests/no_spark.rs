@@ -1,26 +1,24 @@
 //! Hosts on which the engine `spark` cannot start: creating its context says what to install and
 //! which engine needs none of it, and the server serves on.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context, stop_clean};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, prepare_process_context, stop_clean};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
 
 /// A server that sees these variables, and whose contexts use this Python.
-async fn server(python: &Path, environment: &[(&str, &str)]) -> Cluster {
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(python.to_owned());
-    let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-    options.environment = environment.iter().map(pair).collect();
-    Cluster::start(options).await.unwrap()
+async fn server(python: &Path, environment: &[(&str, &str)]) -> Fixture {
+    Fixture::servers(1)
+        .python(python)
+        .envs(environment.iter().copied())
+        .start()
+        .await
 }
 
 /// Creates a context of `spark`, which fails with all of these words and is listed so; then a
 /// `process` context runs a job on the same server.
-async fn spark_is_refused_and_process_works(mut cluster: Cluster, parts: &[&str]) {
+async fn spark_is_refused_and_process_works(mut cluster: Fixture, parts: &[&str]) {
     let api = cluster.api(0);
     let settings = [("doyen.engine", "spark")];
     let reply = api.create_context("sparkless", &settings).await.unwrap();

@@ -10,8 +10,8 @@ mod s3_services;
 use bytes::Bytes;
 use doyen::config::{BinaryKind, Settings};
 use doyen_runtime::store::{BinaryDao, Content};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, CONTEXT, Fixture, SOON};
 use doyen_tests::services::proxy::{Proxy, Way};
 use doyen_tests::wait;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -60,8 +60,8 @@ async fn check_a_put_outlives_a_concurrent_sweep(one: &dyn BinaryDao, other: &dy
 
 /// Runs a job whose binary, configuration and result pass through the binary store, between two
 /// servers and a driver.
-async fn run_a_job(options: Options) -> Cluster {
-    let cluster = Cluster::start(options).await.unwrap();
+async fn run_a_job(builder: Builder) -> Fixture {
+    let cluster = builder.start().await;
     let first = cluster.api(0);
     let second = cluster.api(1);
     let echo = "#!/bin/sh\ncat >&3\n";

@@ -28,9 +28,7 @@ use doyen_core::store::transaction::{
 };
 use doyen_runtime::store::MetaDataDao;
 use doyen_runtime::store::conformance::{check_faults, check_metadata};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, prepare_process_context, stop_clean};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::proxy::{Proxy, Way};
 use doyen_tests::wait;
@@ -173,9 +171,8 @@ async fn its_time_goes_on_after_a_leap_also_in_a_database_of_an_older_release() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_run_jobs_with_it() {
     let server = server().await;
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_postgres(&server.url(server.port));
-    let cluster = Cluster::start(options).await.unwrap();
+    let builder = Fixture::servers(2).postgres(&server.url(server.port));
+    let cluster = builder.start().await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let result = cluster
         .api(1)

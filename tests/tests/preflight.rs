@@ -1,21 +1,17 @@
 //! `config check`, `doctor` and a starting server agree on what the host lacks.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::SOON;
+use doyen_tests::cli::Started;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::needs;
-use doyen_tests::program::find_doyen;
-use doyen_tests::running::Running;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::process::Command;
 
 /// A site that does not run. `@` in the settings stands for its folder.
-fn site(settings: &str) -> Cluster {
-    let site = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+fn site(settings: &str) -> Fixture {
+    let site = Fixture::servers(1).prepare();
     let folder = site.path();
-    let file = &site.server(0).config;
-    let settings = settings.replace('@', folder.to_str().unwrap());
-    fs::write(file, fs::read_to_string(file).unwrap() + "\n" + &settings).unwrap();
+    site.configure(0, &settings.replace('@', folder.to_str().unwrap()));
     fs::write(folder.join("file"), "").unwrap();
     symlink(folder.join("unmounted"), folder.join("link")).unwrap();
     fs::create_dir(folder.join("public")).unwrap();
@@ -23,22 +19,16 @@ fn site(settings: &str) -> Cluster {
     site
 }
 
-async fn doyen(site: &Cluster, words: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(find_doyen());
-    command
-        .args(words)
-        .arg("--config")
-        .arg(&site.server(0).config);
-    let mut running = Running::start(command, site.path(), &words.concat()).unwrap();
-    let code = running.wait(SOON).await.unwrap().code();
-    (code, running.stdout() + &running.stderr())
+async fn doyen(site: &Cluster, line: &str) -> (Option<i32>, String) {
+    let ended = Started::new(site.doyen(line)).end_within(SOON).await;
+    (ended.code, ended.text())
 }
 
 async fn assert_all_refuse(site: &Cluster, words: &str, exit_code: i32) {
     for (verb, expected) in [
-        (&["config", "check", "--json"][..], 2),
-        (&["doctor"], 1),
-        (&["server"], exit_code),
+        ("config check --json", 2),
+        ("doctor", 1),
+        ("server", exit_code),
     ] {
         let (code, said) = doyen(site, verb).await;
         assert!(
@@ -46,7 +36,7 @@ async fn assert_all_refuse(site: &Cluster, words: &str, exit_code: i32) {
             "{verb:?} {words}: {code:?} {said}"
         );
     }
-    let (code, said) = doyen(site, &["config", "check", "--skip-host-checks"]).await;
+    let (code, said) = doyen(site, "config check --skip-host-checks").await;
     assert_eq!(code, Some(0), "{said}");
     assert!(!site.data_dir().exists() && !site.path().join("late").exists());
 }
@@ -106,9 +96,9 @@ async fn only_a_host_needs_the_files_of_a_postgresql_url() {
         ("sslrootcert=late", "absolute path", 2),
         ("sslmode=sure", "sslmode must be", 2),
     ] {
-        let (code, said) = doyen(&with(query), &["config", "check", "--json"]).await;
+        let (code, said) = doyen(&with(query), "config check --json").await;
         assert!(code == Some(2) && said.contains(words), "{query}: {said}");
-        let (code, said) = doyen(&with(query), &["config", "check", "--skip-host-checks"]).await;
+        let (code, said) = doyen(&with(query), "config check --skip-host-checks").await;
         assert_eq!(code, Some(code_elsewhere), "{query}: {said}");
     }
 }
@@ -116,13 +106,13 @@ async fn only_a_host_needs_the_files_of_a_postgresql_url() {
 #[tokio::test]
 async fn an_invalid_text_exits_with_2_although_a_file_is_missing_too() {
     let site = site("doyen.cluster-mode.programs-dir = @/late\nspark.jobserver.port = many");
-    assert_eq!(doyen(&site, &["server"]).await.0, Some(2));
+    assert_eq!(doyen(&site, "server").await.0, Some(2));
 }
 
 #[tokio::test]
 async fn folders_that_a_server_creates_pass_the_check() {
     let mut site = site("doyen { access.audit-log = @/data/log, binaries-dir = @/data/shared }");
-    let (code, said) = doyen(&site, &["config", "check"]).await;
+    let (code, said) = doyen(&site, "config check").await;
     assert!(code == Some(0) && !site.data_dir().exists(), "{said}");
     site.start_server(0).unwrap();
     site.wait_up(&[0]).await.unwrap();

@@ -10,8 +10,8 @@ use doyen_core::recording::{Encoder, Ending, Replay, ReplayError, Step};
 use doyen_core::records::cluster::Secret;
 use doyen_core::store::transaction::{CommitOutcome, ReadOutcome};
 use doyen_tests::api::{self, Api};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, drivers, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::running::{self, Fault};
 use doyen_tests::{program, wait};
@@ -255,9 +255,10 @@ async fn a_recorded_failover_replays_to_the_logged_decisions_and_holds_no_secret
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recording_that_cannot_be_written_is_logged_and_the_server_serves() {
-    let mut options = Options::new(program::find_doyen(), 1);
-    options.extra = "doyen.recorder { enabled = true, dir = /dev/null/recordings }".to_owned();
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .settings("doyen.recorder { enabled = true, dir = /dev/null/recordings }")
+        .start()
+        .await;
     let why = wait::until("the end is logged", SOON, async || {
         let mut events = cluster.events(0, 0.0).into_iter();
         let ended = events.find(|event| event.name == "recording-ended");

@@ -1,9 +1,7 @@
 //! Servers on hosts of their own, ZooKeeper apart from them, and a network that fails.
 
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, prepare_process_context};
 use doyen_tests::load::{Load, Orders, Plan, Sample, gap_ms, sum_up};
-use doyen_tests::program::find_doyen;
 use doyen_tests::site::{Fault, Site, Who};
 use doyen_tests::{hosts, wait};
 use serde_json::{Value, json};
@@ -27,9 +25,10 @@ const LOST_SOON: &str = "doyen.times { driver-stamp = 2s, driver-lost-after = 15
 
 /// So many servers with short times and further settings.
 async fn site(servers: usize, extra: &str, with_hdfs: bool) -> Site {
-    let mut options = Options::new(find_doyen(), servers);
-    options.extra = format!("{SHORT}\n{extra}");
-    Site::start(options, 1, with_hdfs).await.unwrap()
+    let builder = Fixture::servers(servers).settings(format!("{SHORT}\n{extra}"));
+    Site::start(builder.into_options(), 1, with_hdfs)
+        .await
+        .unwrap()
 }
 
 #[needs(Java, Hosts, HaProxy)]

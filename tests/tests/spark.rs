@@ -4,7 +4,7 @@ use doyen::engine::process_table::descendants_of;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{
-    CONTEXT, cluster_with, drivers, example_wheel, prepare_spark_context, stop_clean,
+    CONTEXT, Fixture, cluster_with, drivers, example_wheel, prepare_spark_context, stop_clean,
 };
 use doyen_tests::http::Call;
 use doyen_tests::running::{Fault, send};
@@ -19,7 +19,7 @@ const SPARK_SOON: Duration = Duration::from_secs(300);
 const ENGINE_GONE_WITHIN: Duration = Duration::from_millis(5_500);
 
 /// Servers that give Spark as long to start as it takes.
-async fn cluster(servers: usize) -> Cluster {
+async fn cluster(servers: usize) -> Fixture {
     let patience = format!(
         "spark.context-settings.context-init-timeout = {}s\n",
         SPARK_SOON.as_secs()

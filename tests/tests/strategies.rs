@@ -1,10 +1,8 @@
 //! Split-brain strategies on real servers: which side of a partition survives.
 
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::SOON;
+use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::hosts::Way;
 use doyen_tests::http::{Call, Client};
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::Fault;
 use doyen_tests::site::Site;
 use serde_json::{Value, json};
@@ -17,9 +15,10 @@ const TIMES: &str = "custom-downing.stable-after = 6s\n\
 
 /// Servers on hosts of their own, in the order of their addresses.
 async fn site(servers: usize, resolver: &str) -> Site {
-    let mut options = Options::new(find_doyen(), servers);
-    options.extra = format!("{TIMES}\nakka.cluster.split-brain-resolver {{ {resolver} }}");
-    Site::start(options, 1, false).await.unwrap()
+    let builder = Fixture::servers(servers).settings(format!(
+        "{TIMES}\nakka.cluster.split-brain-resolver {{ {resolver} }}"
+    ));
+    Site::start(builder.into_options(), 1, false).await.unwrap()
 }
 
 async fn get(site: &Site, server: usize, path: &str) -> doyen_tests::http::Reply {
@@ -90,8 +89,8 @@ async fn three_servers_with_a_quorum_down_the_oldest_and_its_neighbour() {
 
 /// With the default strategy and times. The oldest server comes first.
 async fn default_site(count: usize) -> (Site, Vec<usize>) {
-    let options = Options::new(find_doyen(), count);
-    let site = Site::start(options, 1, false).await.unwrap();
+    let builder = Fixture::servers(count);
+    let site = Site::start(builder.into_options(), 1, false).await.unwrap();
     let mut servers: Vec<usize> = (0..count).collect();
     servers.rotate_left(oldest(&site).await);
     (site, servers)

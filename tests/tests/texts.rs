@@ -1,13 +1,12 @@
 //! Settings and text files mean what people meant, or are reported with place and cause.
 
 use doyen_tests::api::Api;
+use doyen_tests::cli::{self, Run};
 use doyen_tests::fixtures::{cluster_with, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 const EXECUTABLE: &str = "application/x-executable";
 const PYTHON: &str = "text/x-python";
@@ -26,15 +25,9 @@ fn check(text: &str, (name, content): (&str, &[u8])) -> (Option<i32>, Value) {
         fs::write(&file, content).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap();
     }
-    let output = Command::new(find_doyen())
-        .args(["config", "check", "--json", "--config", "site.conf"])
-        .current_dir(&folder)
-        .output()
-        .unwrap();
-    (
-        output.status.code(),
-        serde_json::from_slice(&output.stdout).unwrap(),
-    )
+    let mut check = cli::doyen("config check --json --config site.conf");
+    let output = check.current_dir(&folder).run();
+    (output.code, serde_json::from_str(&output.stdout).unwrap())
 }
 
 const NO_FILE: (&str, &[u8]) = ("unused", b"");
@@ -220,11 +213,9 @@ async fn a_request_keeps_sparks_keys_and_is_warned_of_its_mistakes() {
         "spark.context-settings { spark.a.b = 2, spark.a = 1 }",
     )
     .unwrap();
-    let mut command = tokio::process::Command::new(find_doyen());
-    command
-        .args(["contexts", "create", "d", "--set", "own=1", "--config"])
-        .arg(file);
-    let url = format!("http://{}", cluster.server(0).http_address());
+    let mut command = tokio::process::Command::from(cli::doyen("contexts create d --set own=1"));
+    command.arg("--config").arg(file);
+    let url = cluster.url(0);
     let output = command.env("DOYEN_URL", url).output().await.unwrap();
     assert!(output.status.success(), "{output:?}");
 

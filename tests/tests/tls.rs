@@ -2,11 +2,11 @@
 
 use anyhow::{Result, anyhow};
 use doyen_tests::certificates::{Authority, Issued};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli::Run;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster, prepare_process_context, stop_clean};
 use doyen_tests::services::java_program;
-use doyen_tests::wait;
+use doyen_tests::{cli, wait};
 use reqwest::tls::Version;
 use reqwest::{Certificate, Client, ClientBuilder, Identity};
 use serde_json::json;
@@ -24,10 +24,8 @@ fn identity(issued: &Issued) -> Identity {
     Identity::from_pem(&parts.concat()).unwrap()
 }
 
-fn start(settings: String) -> Cluster {
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = settings;
-    let mut cluster = Cluster::prepare(options).unwrap();
+fn start(settings: String) -> Fixture {
+    let mut cluster = Fixture::servers(1).settings(settings).prepare();
     cluster.start_server(0).unwrap();
     cluster
 }
@@ -51,14 +49,8 @@ async fn until_live(cluster: &Cluster, client: impl Fn() -> ClientBuilder) {
 fn check(folder: &Path, settings: &str) -> (Option<i32>, String) {
     let file = folder.join("checked.conf");
     fs::write(&file, settings).unwrap();
-    let mut command = Command::new(find_doyen());
-    let output = command
-        .args(["config", "check", "--json", "--config"])
-        .arg(file)
-        .output()
-        .unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(text).unwrap())
+    let ended = cli::doyen("config check --json --config").arg(file).run();
+    (ended.code, ended.text())
 }
 
 #[tokio::test]
@@ -219,10 +211,9 @@ fn cluster_tls(authority: &Authority, issued: &Issued, mode: &str) -> String {
     format!("{own}doyen.cluster-tls {{ mode = {mode}, ca-file = {ca:?} }}\n")
 }
 
-async fn restart_with(cluster: &mut Cluster, index: usize, settings: &str) {
+async fn restart_with(cluster: &mut Fixture, index: usize, settings: &str) {
     cluster.stop(index).await.unwrap();
-    let file = &cluster.server(index).config;
-    fs::write(file, fs::read_to_string(file).unwrap() + settings).unwrap();
+    cluster.configure(index, settings);
     cluster.start_server(index).unwrap();
 }
 

@@ -1,7 +1,7 @@
 //! Kerberos: a key distribution centre of MIT's with a realm of its own, on loopback.
 
 use super::debian::{Tool, tool};
-use crate::cluster::Options;
+use crate::fixtures::Builder;
 use crate::ports;
 use crate::running::{Fault, Running, run};
 use anyhow::{Context, Result, ensure};
@@ -149,17 +149,13 @@ impl Kerberos {
     ///
     /// # Errors
     /// It was called before.
-    pub fn require_logins(&self, options: &mut Options) -> Result<PathBuf> {
+    pub fn require_logins(&self, builder: Builder) -> Result<(Builder, PathBuf)> {
         let keytab = self.keytab("HTTP/localhost", Duration::from_secs(3600))?;
-        options.extra += &format!("doyen.access.spnego-keytab = {keytab:?}\n");
-        for (name, path) in [
-            ("KRB5_CONFIG", &*self.config()),
-            ("KRB5RCACHEDIR", self.folder.path()),
-        ] {
-            let variable = (name.to_owned(), path.display().to_string());
-            options.environment.push(variable);
-        }
-        Ok(keytab)
+        let builder = builder
+            .settings(format!("doyen.access.spnego-keytab = {keytab:?}"))
+            .env("KRB5_CONFIG", self.config())
+            .env("KRB5RCACHEDIR", self.folder.path());
+        Ok((builder, keytab))
     }
 
     /// Signals the centre.

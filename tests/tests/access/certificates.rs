@@ -1,9 +1,7 @@
 //! Client certificates as logins.
 
-use super::support::{Server, TokenFile};
 use doyen_tests::certificates::{Authority, Issued};
-use doyen_tests::cluster::Options;
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, TokenFile};
 use reqwest::{Certificate, Client, Identity};
 use std::fs;
 
@@ -12,16 +10,15 @@ async fn a_verified_certificate_logs_in_its_common_name() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new(folder.path(), "ca").unwrap();
     let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 1);
-    options.ca_file = Some(authority.ca_file().to_owned());
-    options.extra = format!(
+    let settings = format!(
         "{}{}doyen.tls.client-ca-file = {:?}\n\
          doyen.access {{ client-certificates = on, roles.reader = [\"jobs:read\"], users.alice = [reader] }}",
         authority.issue("server").unwrap().https_settings(),
         tokens.settings(),
         authority.ca_file()
     );
-    let server = Server::start_with(options).await;
+    let builder = Fixture::servers(1).trusting(authority.ca_file());
+    let server = builder.settings(settings).start_first().await;
     let status = async |issued: &Issued, token: Option<&str>| {
         let pem = [&issued.certificate_file, &issued.key_file].map(|file| fs::read(file).unwrap());
         let client = Client::builder()

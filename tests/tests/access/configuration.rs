@@ -1,6 +1,8 @@
 //! What `config check` and a starting server say about logins.
 
-use super::support::{Server, TokenFile, doyen, shiro_settings};
+use super::support::{shiro_settings, start_server};
+use doyen_tests::cli::{self, Run};
+use doyen_tests::fixtures::TokenFile;
 use doyen_tests::http::Call;
 use serde_json::Value;
 use std::fs;
@@ -9,24 +11,11 @@ use std::fs;
 fn check(settings: &str) -> (Option<i32>, Value, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, settings).unwrap();
-    let run = |format| {
-        doyen(&[
-            "config",
-            "check",
-            format,
-            "--config",
-            file.path().to_str().unwrap(),
-        ])
-    };
-    let json = run("--json");
-    let text = run("--all");
-    let report = serde_json::from_slice(&json.stdout).unwrap();
-    let printed = [json.stdout, json.stderr, text.stdout, text.stderr].concat();
-    (
-        json.status.code(),
-        report,
-        String::from_utf8(printed).unwrap(),
-    )
+    let run = |line| cli::doyen(line).arg(file.path()).run();
+    let json = run("config check --json --config");
+    let text = run("config check --all --config");
+    let report = serde_json::from_str(&json.stdout).unwrap();
+    (json.code, report, json.text() + &text.text())
 }
 
 #[test]
@@ -182,9 +171,9 @@ async fn an_open_server_warns_at_start_and_in_readyz() {
     let bind = "spark.jobserver.bind-address = \"127.1\"\n";
     let tokens = TokenFile::new();
     for (settings, is_open) in [(bind.to_owned(), true), (tokens.settings() + bind, false)] {
-        let server = Server::start(&settings).await;
+        let server = start_server(&settings).await;
         let ready = server.stranger().get("/readyz").await.unwrap().json();
-        for text in [ready["warnings"].to_string(), server.cluster.logs(200)] {
+        for text in [ready["warnings"].to_string(), server.logs(200)] {
             assert_eq!(text.contains("without authentication"), is_open, "{text}");
         }
     }
@@ -192,7 +181,7 @@ async fn an_open_server_warns_at_start_and_in_readyz() {
 
 #[tokio::test]
 async fn a_proxy_on_the_host_of_a_loopback_server_may_pass_on_a_listed_name() {
-    let server = Server::start("doyen.host-names = [\"jobs.example\"]").await;
+    let server = start_server("doyen.host-names = [\"jobs.example\"]").await;
     for (host, expected) in [
         ("Jobs.example:443", 200),
         ("localhost", 200),

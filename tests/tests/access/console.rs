@@ -1,6 +1,6 @@
 //! The console has the logins, permissions and owners of the API.
 
-use super::support::{Server, TokenFile};
+use super::support::{client_output, start_with_tokens};
 use doyen_tests::api::Api;
 use doyen_tests::browser::Browser;
 use doyen_tests::fixtures::{SOON, executable};
@@ -23,9 +23,8 @@ pub(super) async fn start_private_job(api: &Api) -> String {
 
 #[tokio::test]
 async fn every_page_checks_the_login_the_permission_and_the_owner() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
-    let alice = server.bearer(&tokens.add("alice", &["*"]));
+    let server = start_with_tokens("").await;
+    let alice = server.user("alice", &["*"]);
     let job = start_private_job(&alice).await;
     alice.create_process_context("private-2").await.unwrap();
     alice.delete_context("private-2").await.unwrap();
@@ -34,7 +33,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
     let groups = ["cluster", "contexts", "jobs", "binaries", "data"];
     let upload = alice.call(Call::post("/data/private", "x")).await;
     upload.unwrap().expect(&[200]).unwrap();
-    let bob = server.bearer(&tokens.add("bob", &groups));
+    let bob = server.user("bob", &groups);
     let job_page = format!("/console/jobs/{job}");
     for (page, permission, for_bob) in [
         ("/", "", 200),
@@ -65,7 +64,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
             "{page}"
         );
 
-        let unrelated = server.bearer(&tokens.add("alice", &["metrics"]));
+        let unrelated = server.user("alice", &["metrics"]);
         let reply = unrelated.get(page).await.unwrap();
         if permission.is_empty() {
             let text = reply.text();
@@ -76,7 +75,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
             reply.status == 403 && reply.text().contains(permission),
             "{page}"
         );
-        let reader = server.bearer(&tokens.add("alice", &[permission]));
+        let reader = server.user("alice", &[permission]);
         let reply = reader.get(page).await.unwrap();
         assert!(!reply.text().contains(r#"id="create""#), "{page}");
         assert!(
@@ -95,9 +94,8 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
 #[needs(Browser)]
 #[tokio::test]
 async fn a_browser_logs_in_with_a_token_and_its_actions_are_audited() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
-    let token = tokens.add("<b>alice", &["*"]);
+    let server = start_with_tokens("").await;
+    let token = server.tokens().add("<b>alice", &["*"]);
     let alice = server.bearer(&token);
     let job = start_private_job(&alice).await;
     let folder = tempfile::tempdir().unwrap();
@@ -127,12 +125,11 @@ async fn refusal_of_job(api: &Api) -> String {
 
 #[tokio::test]
 async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
+    let server = start_with_tokens("").await;
     let groups = ["contexts", "jobs", "binaries"];
-    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &groups)));
-    let submitter = server.bearer(&tokens.add("alice", &["jobs"]));
-    let admin = server.bearer(&tokens.add("admin", &["*"]));
+    let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &groups));
+    let submitter = server.user("alice", &["jobs"]);
+    let admin = server.user("admin", &["*"]);
     admin
         .upload_executable("job", executable("quick_job").unwrap())
         .await
@@ -196,10 +193,9 @@ async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
 
 #[tokio::test]
 async fn a_former_owner_reads_their_context_after_another_user_has_taken_its_name() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
+    let server = start_with_tokens("").await;
     let users = ["alice", "bob", "carol"];
-    let [alice, bob, carol] = users.map(|user| server.bearer(&tokens.add(user, &["contexts"])));
+    let [alice, bob, carol] = users.map(|user| server.user(user, &["contexts"]));
     let get = async |api: &Api, path: String| api.get(path).await.unwrap();
     let create = async |api: &Api| {
         api.create_process_context("etl").await.unwrap();
@@ -219,13 +215,14 @@ async fn a_former_owner_reads_their_context_after_another_user_has_taken_its_nam
         .text();
     assert!(!log.is_empty());
     let his = create(&bob).await;
-    let token = tokens.add("alice", &["contexts"]);
+    let token = server.tokens().add("alice", &["contexts"]);
     for has_ended in [false, true] {
         if has_ended {
             end(&bob).await;
         }
         for name in ["etl", &hers] {
-            let printed = server.client_output(&token, find_doyen(), &["logs", "--context", name]);
+            let printed =
+                client_output(&server, &token, find_doyen(), &["logs", "--context", name]);
             assert_eq!(printed, log);
             assert_eq!(
                 get(&alice, format!("/contexts/{name}/log")).await.text(),
@@ -288,12 +285,11 @@ async fn assert_history_and_charts_keep_to_owners([admin, alice, bob]: [&Api; 3]
 #[needs(Browser)]
 #[tokio::test]
 async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
+    let server = start_with_tokens("").await;
     let groups = ["contexts", "jobs", "binaries", "data"];
-    let token = tokens.add("alice", &groups);
+    let token = server.tokens().add("alice", &groups);
     let alice = server.bearer(&token);
-    let bob = server.bearer(&tokens.add("bob", &groups));
+    let bob = server.user("bob", &groups);
     let job_page = format!("/console/jobs/{}", start_private_job(&alice).await);
     let page = async |api: &Api, path: &str| api.get(path).await.unwrap().text();
     assert!(!page(&alice, &job_page).await.contains(">replaced<"));
@@ -349,11 +345,10 @@ async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() 
 
 #[tokio::test]
 async fn a_grantee_gets_only_the_buttons_that_work() {
-    let tokens = TokenFile::new();
     let private = "doyen.access.uploads = private";
-    let server = Server::start(&format!("{}\n{private}\n", tokens.settings())).await;
+    let server = start_with_tokens(private).await;
     let groups = ["contexts", "jobs", "binaries"];
-    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &groups)));
+    let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &groups));
     let job_page = format!("/console/jobs/{}", start_private_job(&alice).await);
     let has = async |api: &Api, path: &str, label: &str| {
         let reply = api.get(path).await.unwrap();
@@ -385,11 +380,10 @@ async fn a_grantee_gets_only_the_buttons_that_work() {
 
 #[tokio::test]
 async fn the_overview_shows_the_callers_quota_and_no_other() {
-    let tokens = TokenFile::new();
     let quotas = "doyen.quotas.default { contexts = 1, jobs = 4 }";
-    let server = Server::start(&format!("{}\n{quotas}\n", tokens.settings())).await;
+    let server = start_with_tokens(quotas).await;
     let groups = ["contexts", "jobs"];
-    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &groups)));
+    let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &groups));
     alice.create_process_context("etl").await.unwrap();
     for (api, contexts, other) in [(&alice, ">1 of 1<", "bob"), (&bob, ">0 of 1<", "alice")] {
         let page = api.get("/").await.unwrap().text();

@@ -1,7 +1,8 @@
 //! `doyen.engine-user`: jobs run under another account. These tests need root.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, create_spark_context, example_wheel, stop_clean};
+use doyen_tests::fixtures::{
+    Builder, Fixture, SOON, create_spark_context, example_wheel, stop_clean,
+};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
 use doyen_tests::needs::Need;
@@ -23,9 +24,8 @@ touch own "$TMPDIR/own" || exit 1
 echo "{\"user\": \"$(id -un) $USER $LOGNAME\", \"home\": \"$HOME\", \"readable\": \"$readable\"}" >&3
 "#;
 
-pub(super) async fn isolated(options: Options) -> Cluster {
-    let extra = format!("doyen.engine-user = nobody\n{}", options.extra);
-    let mut cluster = Cluster::prepare(Options { extra, ..options }).unwrap();
+pub(super) async fn isolated(builder: Builder) -> Fixture {
+    let mut cluster = builder.settings("doyen.engine-user = nobody").prepare();
     fs::set_permissions(cluster.path(), Permissions::from_mode(0o755)).unwrap();
     fs::set_permissions(&cluster.server(0).config, Permissions::from_mode(0o600)).unwrap();
     cluster.start_server(0).unwrap();
@@ -36,7 +36,7 @@ pub(super) async fn isolated(options: Options) -> Cluster {
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_cannot_read_what_the_server_can() {
-    let cluster = isolated(Options::new(find_doyen(), 1)).await;
+    let cluster = isolated(Fixture::servers(1)).await;
     let api = cluster.api(0);
     api.upload_executable("reader", READER).await.unwrap();
     api.create_process_context("c").await.unwrap();
@@ -96,9 +96,9 @@ async fn a_job_cannot_read_what_the_server_can() {
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = "spark.context-settings.python.executable = /usr/bin/python3".to_owned();
-    let cluster = isolated(options).await;
+    let builder =
+        Fixture::servers(1).settings("spark.context-settings.python.executable = /usr/bin/python3");
+    let cluster = isolated(builder).await;
     let folder = tempfile::tempdir().unwrap();
     let module = folder.path().join("sitecustomize.py");
     let mark = folder.path().join("ran");
@@ -116,7 +116,7 @@ async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_of_another_account_is_killed() {
-    let cluster = isolated(Options::new(find_doyen(), 1)).await;
+    let cluster = isolated(Fixture::servers(1)).await;
     let api = cluster.api(0);
     let data = cluster.data_dir();
     api.create_process_context("c").await.unwrap();
@@ -155,8 +155,8 @@ async fn scala_and_python_jobs_run_under_the_account() {
         .unwrap()
         .jar(SCALA_EXAMPLES)
         .unwrap();
-    let (options, _public) = with_public_spark(&python);
-    let cluster = isolated(options).await;
+    let (builder, _public) = with_public_spark(&python);
+    let cluster = isolated(builder).await;
     let api = cluster.api(0);
     api.upload_jar("scala", jar).await.unwrap();
     api.upload_wheel("python", example_wheel().unwrap())
@@ -191,8 +191,8 @@ async fn scala_and_python_jobs_run_under_the_account() {
 async fn applications_run_under_the_account() {
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
-    let (options, _public) = with_public_spark(&python);
-    let cluster = isolated(options).await;
+    let (builder, _public) = with_public_spark(&python);
+    let cluster = isolated(builder).await;
     let api = cluster.api(0);
     let script = "import os, pwd\nprint('user', pwd.getpwuid(os.getuid()).pw_name)";
     let file = applications::upload(&api, "who.py", script).await.unwrap();
@@ -223,7 +223,7 @@ async fn applications_run_under_the_account() {
 }
 
 /// The options of a server whose Spark lies in this folder.
-fn with_public_spark(python: &std::path::Path) -> (Options, tempfile::TempDir) {
+fn with_public_spark(python: &std::path::Path) -> (Builder, tempfile::TempDir) {
     // The checkout and its Python may lie in root's home, so the account gets Spark and the API apart.
     let public = tempfile::tempdir().unwrap();
     fs::set_permissions(public.path(), Permissions::from_mode(0o755)).unwrap();
@@ -238,12 +238,11 @@ fn with_public_spark(python: &std::path::Path) -> (Options, tempfile::TempDir) {
             .unwrap()
             .success()
     );
-    let mut options = Options::new(find_doyen(), 1);
     let spark = public.path().join("spark");
     let jvm = public.path().join("jvm");
-    options.extra = format!(
+    let builder = Fixture::servers(1).settings(format!(
         "spark.home = {spark:?}\nspark.context-settings {{ python.executable = /usr/bin/python3, doyen.jvm-dir = {jvm:?}, \
          doyen.class-data-sharing = off }}"
-    );
-    (options, public)
+    ));
+    (builder, public)
 }

@@ -1,12 +1,11 @@
 //! Servers and drivers use their own rights only for what the operator has named.
 
 use super::engine_user::isolated;
-use super::support::{Server, TokenFile};
+use super::support::start_server;
 use crate::doctor::Report;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, drivers, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile, drivers, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::{applications, wait};
 use futures_util::future::join_all;
@@ -75,17 +74,16 @@ fn spark_home() -> TempDir {
     home
 }
 
-fn options(home: &TempDir, master: &Master) -> Options {
+fn options(home: &TempDir, master: &Master) -> Builder {
     let path = home.path().display();
     let url = &master.url;
-    let mut options = Options::new(find_doyen(), 1);
-    options.environment = vec![("JAVA_HOME".to_owned(), path.to_string())];
-    options.extra = format!(
-        "spark {{ master = {url:?}, home = \"{path}\" }}\ndoyen.driver-access = servers\n\
+    Fixture::servers(1)
+        .env("JAVA_HOME", path.to_string())
+        .settings(format!(
+            "spark {{ master = {url:?}, home = \"{path}\" }}\ndoyen.driver-access = servers\n\
          spark.context-settings {{ {TOKEN_FILE} = \"{path}/token\"\n\
          doyen {{ jvm-dir = \"{path}/jvm\", class-data-sharing = off }} }}\n"
-    );
-    options
+        ))
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) {
@@ -173,7 +171,7 @@ async fn root_does_not_use_the_spark_of_a_context_that_is_older_than_the_account
     let home = spark_home();
     let own = spark_home();
     let master = Master::start();
-    let mut cluster = Cluster::start(options(&home, &master)).await.unwrap();
+    let mut cluster = options(&home, &master).start().await;
     let built = own.path().join("jvm");
     let conf = json!({"spark.home": own.path(), "doyen.jvm-dir": built});
     let context = start(&cluster, &own, conf).await;
@@ -202,23 +200,20 @@ async fn a_driver_is_submitted_to_a_master_only_once_the_configuration_names_it(
     let own = Master::start();
     let tokens = TokenFile::new();
     let token = tokens.add("ann", &["*"]);
-    let mut options = options(&home, &named);
-    options.extra += &tokens.settings();
-    let server = Server::start_with(options).await;
+    let builder = options(&home, &named).settings(tokens.settings());
+    let cluster = builder.start_first().await;
     // The namespace ends a launch that has passed the check.
     let settings = [
         ("spark.master", own.url.as_str()),
         ("spark.submit.deployMode", "cluster"),
         ("spark.kubernetes.namespace", "A"),
     ];
-    let api = server.bearer(&token);
-    let cluster = &server.cluster;
+    let api = cluster.bearer(&token);
     let answer = api.create_context("a", &settings).await.unwrap().text();
     assert!(answer.contains("doyen.allowed-masters"), "{answer}");
 
-    let config = &cluster.server(0).config;
     let line = format!("doyen.allowed-masters = [{:?}]", own.url);
-    fs::write(config, fs::read_to_string(config).unwrap() + &line).unwrap();
+    cluster.configure(0, &line);
     let pid = cluster.server(0).pid().unwrap().cast_signed();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::HUP).unwrap();
     until("the reload", || {
@@ -238,12 +233,10 @@ async fn a_job_cannot_have_hdfs_read_with_roots_kerberos_login() {
                 <value>kerberos</value></property></configuration>";
     fs::write(home.path().join("core-site.xml"), site).unwrap();
     let path = home.path().display();
-    let mut options = Options::new(find_doyen(), 1);
-    options.environment = vec![
-        ("HADOOP_CONF_DIR".to_owned(), path.to_string()),
-        ("KRB5CCNAME".to_owned(), format!("FILE:{path}/token")),
-    ];
-    let cluster = isolated(options).await;
+    let builder = Fixture::servers(1)
+        .env("HADOOP_CONF_DIR", path.to_string())
+        .env("KRB5CCNAME", format!("FILE:{path}/token"));
+    let cluster = isolated(builder).await;
     let api = cluster.api(0);
     api.create_process_context("c").await.unwrap();
     let uri = name_node.url.replace("k8s://http", "hdfs") + "/a";
@@ -265,13 +258,13 @@ async fn a_site_with_logins_is_told_that_its_job_authors_are_administrators() {
     let cases = [("off", "warn", WORDS), ("on", "ok", "accepts")];
     join_all(cases.map(async |(trust, verdict, evidence)| {
         let settings = format!("{}doyen.trust-job-authors = {trust}", tokens.settings());
-        let server = Server::start(&settings).await;
+        let server = start_server(&settings).await;
         let ready = server.stranger().get("/readyz").await.unwrap().json();
-        let log = fs::read_to_string(server.cluster.path().join("server-0.err")).unwrap();
+        let log = fs::read_to_string(server.path().join("server-0.err")).unwrap();
         for text in [ready["warnings"].to_string(), log] {
             assert_eq!(text.contains(WORDS), verdict == "warn", "{text}");
         }
-        let report = move || Report::of(&server.cluster, &[], &[]);
+        let report = move || Report::of(&server, &[], &[]);
         let report = tokio::task::spawn_blocking(report).await.unwrap();
         report.has("isolation", verdict, evidence);
     }))
@@ -281,13 +274,14 @@ async fn a_site_with_logins_is_told_that_its_job_authors_are_administrators() {
 #[tokio::test]
 async fn jobs_inherit_the_listed_variables_and_no_others() {
     join_all(["direct", "servers"].map(async |access| {
-        let mut options = Options::new(find_doyen(), 1);
-        options.extra =
+        let settings =
             format!("doyen {{ job-environment = [ROLE, UNSET], driver-access = {access} }}");
-        options.environment = ["ROLE", "ROLE_KEY"]
-            .map(|name| (name.to_owned(), "set".to_owned()))
-            .into();
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = Fixture::servers(1)
+            .settings(settings)
+            .env("ROLE", "set")
+            .env("ROLE_KEY", "set")
+            .start()
+            .await;
         let api = cluster.api(0);
         let script = "#!/bin/sh\necho \"\\\"$ROLE ${ROLE_KEY-no} ${UNSET-no}\\\"\" >&3\n";
         api.upload_executable("show", script).await.unwrap();

@@ -1,10 +1,9 @@
 //! Kerberos logins (SPNEGO) with `curl --negotiate`, in a real realm.
 
-use super::support::{Server, TokenFile, doyen, status};
+use super::support::status;
 use crate::headroom::until_shown;
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::SOON;
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli::{self, Run};
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile};
 use doyen_tests::services::debian;
 use doyen_tests::services::kerberos::Kerberos;
 use std::fs;
@@ -13,22 +12,21 @@ use std::time::{Duration, Instant};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-struct Site {
-    server: Server,
+struct KerberizedServer {
+    server: Fixture,
     kerberos: Kerberos,
     keytab: PathBuf,
 }
 
-impl Site {
+impl KerberizedServer {
     async fn start(settings: &str) -> Self {
         let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
-        let mut options = Options::new(find_doyen(), 1);
-        options.extra = format!(
-            "doyen.engine = process\ndoyen.access.users.alice = [jobs, events]\n{settings}\n"
-        );
-        let keytab = kerberos.require_logins(&mut options).unwrap();
+        let builder = Fixture::servers(1)
+            .settings("doyen.engine = process\ndoyen.access.users.alice = [jobs, events]")
+            .settings(settings);
+        let (builder, keytab) = kerberos.require_logins(builder).unwrap();
         Self {
-            server: Server::start_with(options).await,
+            server: builder.start_first().await,
             kerberos,
             keytab,
         }
@@ -41,7 +39,7 @@ impl Site {
 
     /// The last status, and curl's trace.
     fn curl(&self, ticket: &Path, path: &str, more: &[&str]) -> (u16, String) {
-        let port = self.server.cluster.server(0).http_address().port();
+        let port = self.server.server(0).http_address().port();
         let mut curl = debian::tool("curl", "curl", &mut |_| ()).unwrap().command();
         curl.args("-q -sSv4 --noproxy * --negotiate -u : -o /dev/null -w %{http_code}".split(' '))
             .args(["--max-time", &(3 * SOON).as_secs().to_string()])
@@ -65,7 +63,7 @@ impl Site {
 #[tokio::test]
 async fn a_ticket_logs_in_its_principal_once() {
     let tokens = TokenFile::new();
-    let site = Site::start(&tokens.settings()).await;
+    let site = KerberizedServer::start(&tokens.settings()).await;
     let server = &site.server;
     assert_eq!(status(&server.stranger()).await, 401);
     assert!(server.audit().is_empty(), "a challenge is no refusal");
@@ -82,7 +80,10 @@ async fn a_ticket_logs_in_its_principal_once() {
         assert!(has_reply, "{trace}");
         let mut lines = trace.lines();
         let sent = lines.find_map(|line| line.strip_prefix("> Authorization: "));
-        assert_eq!(status(&server.with(sent.unwrap().trim())).await, 401);
+        assert_eq!(
+            status(&server.authorized(0, sent.unwrap().trim())).await,
+            401
+        );
         site.assert_refused_for("replay");
     }
 
@@ -98,7 +99,7 @@ async fn a_ticket_logs_in_its_principal_once() {
     }
     // The last one is how NTLM begins.
     for token in ["!", "AAAA", "YAA=", "TlRMTVNTUAABAAAAB4IIogAAAAAAAAAA"] {
-        let sender = server.with(&format!("Negotiate {token}"));
+        let sender = server.authorized(0, &format!("Negotiate {token}"));
         assert_eq!(status(&sender).await, 401, "{token}");
     }
     site.assert_refused_for("sent NTLM");
@@ -107,7 +108,7 @@ async fn a_ticket_logs_in_its_principal_once() {
 #[needs(Kerberos, Curl)]
 #[tokio::test]
 async fn the_spellings_of_a_principal_can_be_one_user() {
-    let site = Site::start("doyen.access.spnego-ignore-case = on").await;
+    let site = KerberizedServer::start("doyen.access.spnego-ignore-case = on").await;
     for (name, user, jobs) in [
         ("ALice", "alice", 200),
         ("Alice/X", "alice/x@DOYEN.TEST", 403),
@@ -122,12 +123,12 @@ async fn the_spellings_of_a_principal_can_be_one_user() {
 #[needs(Kerberos, Curl)]
 #[tokio::test]
 async fn only_the_current_keys_of_http_in_the_keytab_count() {
-    let site = Site::start("").await;
+    let site = KerberizedServer::start("").await;
     let alice = site.log_in("alice", HOUR);
     let other = site.kerberos.keytab("host/localhost", HOUR).unwrap();
     let setting = format!("doyen.access.spnego-keytab={}", other.display());
-    let checked = doyen(&["config", "check", "--set", &setting]);
-    assert!(!checked.status.success(), "{checked:?}");
+    let checked = cli::doyen("config check --set").arg(setting).run();
+    assert!(!checked.is_ok(), "{checked:?}");
     assert!(format!("{checked:?}").contains("HTTP/HOST"), "{checked:?}");
 
     let [ours, others] = [&site.keytab, &other].map(|file| fs::read(file).unwrap());
@@ -150,7 +151,7 @@ async fn only_the_current_keys_of_http_in_the_keytab_count() {
 #[needs(Heavy, Kerberos, Curl)]
 #[tokio::test]
 async fn a_stream_lasts_as_long_as_its_ticket() {
-    let site = Site::start("").await;
+    let site = KerberizedServer::start("").await;
     // The library adds the allowed skew to a ticket's lifetime.
     let config = fs::read_to_string(site.kerberos.config()).unwrap();
     let config = config.replace("[libdefaults]", "[libdefaults]\n clockskew = 10");

@@ -1,6 +1,6 @@
 //! spark-jobserver's Keycloak settings, and OIDC, against a real Keycloak.
 
-use super::support::{Server, status};
+use super::support::{assert_nowhere, start_server, status};
 use doyen_tests::running::Fault;
 use doyen_tests::services::keycloak::{ADMIN, Keycloak};
 use serde_json::{Value, json};
@@ -80,7 +80,7 @@ fn settings(url: &str, secret: &str) -> String {
 
 async fn oidc_follows_a_rotation(url: &str) {
     let realm_url = format!("{url}/realms/jobs");
-    let oidc = Server::start(&format!(
+    let oidc = start_server(&format!(
         "doyen.access.oidc {{ issuer = {realm_url:?}, audience = doyen, \
          user-claim = preferred_username, roles-claim = resource_access.doyen.roles }}"
     ))
@@ -113,7 +113,7 @@ async fn passwords_and_tokens_of_a_realm_log_in() {
     let realm_url = format!("{}/realms/jobs", keycloak.url);
     // This also warms Keycloak up.
     let first = grant(&realm_url, "doyen", "alice", PASSWORD).await;
-    let server = Server::start(&settings(&keycloak.url, SECRET)).await;
+    let server = start_server(&settings(&keycloak.url, SECRET)).await;
     let foreign = grant(&realm_url, "other", "carol", PASSWORD).await;
     for (what, api, expected) in [
         ("a password", server.basic("alice", PASSWORD), 200),
@@ -150,7 +150,7 @@ async fn passwords_and_tokens_of_a_realm_log_in() {
         );
     }
 
-    let misconfigured = Server::start(&settings(&keycloak.url, "wrong")).await;
+    let misconfigured = start_server(&settings(&keycloak.url, "wrong")).await;
     assert_eq!(status(&misconfigured.basic("alice", PASSWORD)).await, 503);
 
     oidc_follows_a_rotation(&keycloak.url).await;
@@ -160,5 +160,5 @@ async fn passwords_and_tokens_of_a_realm_log_in() {
         keycloak.running.send(fault).unwrap();
         assert_eq!(status(&server.basic("alice", PASSWORD)).await, 503);
     }
-    server.assert_nowhere(&["hunter", text(&first, "access_token")]);
+    assert_nowhere(&server, &["hunter", text(&first, "access_token")]);
 }

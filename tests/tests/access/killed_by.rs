@@ -1,7 +1,7 @@
 //! A job records the user who ended it.
 
-use super::support::{Server, TokenFile};
-use doyen_tests::fixtures::{SOON, executable};
+use super::support::{client_output, start_server};
+use doyen_tests::fixtures::{SOON, TokenFile, executable};
 use doyen_tests::http::Call;
 use doyen_tests::program::find_doyen;
 use serde_json::json;
@@ -14,7 +14,7 @@ async fn a_job_names_the_user_who_killed_it_or_deleted_its_context() {
     let tokens = TokenFile::new();
     let settings = tokens.settings()
         + "spark.jobserver.max-jobs-per-context = 1, doyen.max-queued-jobs-per-context = 5";
-    let server = Server::start(&settings).await;
+    let server = start_server(&settings).await;
     let token = tokens.add("ann", &["*"]);
     let ann = server.bearer(&token);
     let admin = server.bearer(&tokens.add("root", &["*"]));
@@ -58,9 +58,9 @@ async fn a_job_names_the_user_who_killed_it_or_deleted_its_context() {
     );
     let page = ann.get(&format!("/console/jobs/{last}")).await.unwrap();
     assert!(page.text().contains("<dt>Killed by</dt><dd>root</dd>"));
-    let shown = server.client_output(&token, find_doyen(), &["jobs", &last]);
+    let shown = client_output(&server, &token, find_doyen(), &["jobs", &last]);
     let is_killer = |line: &str| line.contains("killed by") && line.contains("root");
     assert!(shown.lines().any(is_killer), "{shown}");
-    let shown = server.client_output(&token, "python3", &["-Bc", PYTHON, &last]);
+    let shown = client_output(&server, &token, "python3", &["-Bc", PYTHON, &last]);
     assert_eq!(shown, "root\n");
 }

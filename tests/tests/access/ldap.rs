@@ -1,10 +1,10 @@
 //! Shiro's LDAP realms against OpenLDAP.
 
 use super::active_directory::{self, Accounts};
-use super::support::{Server, TokenFile, shiro_settings, status, wait_for_status};
+use super::support::{assert_nowhere, shiro_settings, start_server, status, wait_for_status};
 use doyen_tests::api::{Api, path};
 use doyen_tests::certificates::Authority;
-use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile, executable};
 use doyen_tests::http::Call;
 use doyen_tests::running::Fault;
 use doyen_tests::services::ldap::OpenLdap;
@@ -68,10 +68,10 @@ async fn directory() -> (OpenLdap, Authority, TempDir) {
     (ldap.unwrap(), authority, folder)
 }
 
-async fn server(folder: &TempDir, ini: &str, settings: &str) -> Server {
+async fn server(folder: &TempDir, ini: &str, settings: &str) -> Fixture {
     let file = folder.path().join("shiro.ini");
     fs::write(&file, ini).unwrap();
-    Server::start(&(shiro_settings(&file) + settings)).await
+    start_server(&(shiro_settings(&file) + settings)).await
 }
 
 fn plain_realm(url: &str) -> String {
@@ -124,7 +124,7 @@ async fn the_group_realm_admits_members_and_takes_names_as_text() {
         (shouting.status, &server.last_audited()["user"]),
         (403, &"alice".into())
     );
-    server.assert_nowhere(&["hunter2"]);
+    assert_nowhere(&server, &["hunter2"]);
 }
 
 #[needs(OpenLdap)]

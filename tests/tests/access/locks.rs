@@ -1,14 +1,11 @@
 //! Locked settings on every route and in every spelling.
 
-use super::support::TokenFile;
 use doyen_tests::api::{Api, path};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, executable, stop_clean};
+use doyen_tests::cli::{self, Run};
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile, executable, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use serde_json::json;
 use std::fs;
-use std::process::Command;
 
 const RULES: &str = r#"
 doyen.engine = process
@@ -64,19 +61,16 @@ const SPELLINGS: &[(&str, &str, &str)] = &[
     (".passthrough.spark.yarn.queue", "b", "cannot be checked"),
 ];
 
-async fn start() -> (Cluster, TokenFile) {
-    let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 1);
-    options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
-    options.extra = format!("{}{RULES}", tokens.settings());
-    let cluster = Cluster::start(options).await.unwrap();
+async fn start() -> Fixture {
+    let builder = Fixture::servers(1).login("admin").settings(RULES);
+    let cluster = builder.start().await;
     let content = executable("quick_job").unwrap();
     cluster
         .api(0)
         .upload_executable("quick", content)
         .await
         .unwrap();
-    (cluster, tokens)
+    cluster
 }
 
 async fn assert_refused(api: &Api, call: Call, rule: &str) {
@@ -90,7 +84,7 @@ async fn assert_refused(api: &Api, call: Call, rule: &str) {
 
 #[tokio::test]
 async fn a_rule_holds_in_every_spelling_and_on_every_route() {
-    let (cluster, _tokens) = start().await;
+    let cluster = start().await;
     let api = cluster.api(0);
     for &(name, value, rule) in SPELLINGS {
         assert_refused(
@@ -156,17 +150,11 @@ async fn a_rule_holds_in_every_spelling_and_on_every_route() {
 
 #[tokio::test]
 async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
-    let (mut cluster, tokens) = start().await;
-    let token = tokens.add_with_roles("ann", &["*"], &["big", "small"]);
-    let ann = |cluster: &Cluster| {
-        Api::new(
-            cluster
-                .api(0)
-                .client()
-                .clone()
-                .authorized(&format!("Bearer {token}")),
-        )
-    };
+    let mut cluster = start().await;
+    let token = cluster
+        .tokens()
+        .add_with_roles("ann", &["*"], &["big", "small"]);
+    let ann = |cluster: &Fixture| cluster.bearer(&token);
     let job = |cores: u32| {
         Call::post(
             format!("{JOB}&spark.yarn.queue=any&num-cpu-cores={cores}"),
@@ -218,14 +206,16 @@ async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
 
 #[tokio::test]
 async fn no_request_leaves_a_fixed_master_or_deploy_mode() {
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = r#"
+    let cluster = Fixture::servers(1)
+        .settings(
+            r#"
         doyen.locks.default.fixed { "spark.master" = yarn, "spark.submit.deployMode" = cluster }
         locks { max = 5 }
         doyen.job-config-roots = [locks]
-    "#
-    .to_owned();
-    let cluster = Cluster::start(options).await.unwrap();
+    "#,
+        )
+        .start()
+        .await;
     for (name, value, rule) in [
         ("spark.master", "local", "spark.master = yarn"),
         ("spark.master-provider", "a.B", "spark.master = yarn"),
@@ -279,13 +269,9 @@ fn a_mistaken_rule_is_an_error_at_its_line() {
             format!("doyen.locks {{}}\n{line}\n{}", tokens.settings()),
         )
         .unwrap();
-        let output = Command::new(find_doyen())
-            .args(["config", "check", "--config"])
-            .arg(&file)
-            .output()
-            .unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let output = cli::doyen("config check --config").arg(&file).run();
+        let text = output.text();
         let is_named = text.contains("site.conf:2") && text.contains(expected);
-        assert!(is_named && !output.status.success(), "{line}: {text}");
+        assert!(is_named && !output.is_ok(), "{line}: {text}");
     }
 }

@@ -1,7 +1,8 @@
 //! Bearer tokens of an OpenID provider that the test controls.
 
-use super::support::{Server, status, wait_for_status};
+use super::support::{assert_nowhere, start_server, status, wait_for_status};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::services::openid::Key;
 use jsonwebtoken::{Algorithm, EncodingKey, get_current_timestamp};
 use serde_json::{Value, json};
@@ -35,13 +36,13 @@ impl Provider {
         Self { issuer, behavior }
     }
 
-    async fn server(&self) -> Server {
+    async fn server(&self) -> Fixture {
         self.server_with("").await
     }
 
     /// With further settings in `doyen.access.oidc`.
-    async fn server_with(&self, settings: &str) -> Server {
-        Server::start(&format!(
+    async fn server_with(&self, settings: &str) -> Fixture {
+        start_server(&format!(
             "access-control.auth-timeout = 4s\n\
              doyen.access.oidc {{ issuer = {:?}, audience = doyen, roles-claim = realm.roles }}\n\
              doyen.access.oidc {{ {settings} }}\n\
@@ -134,7 +135,10 @@ async fn only_a_current_token_of_the_issuer_for_this_audience_passes() {
     ] {
         assert_eq!(status(&server.bearer(&token)).await, 401, "{what}");
     }
-    server.assert_nowhere(&[valid.rsplit('.').next().unwrap(), &part(&claims)]);
+    assert_nowhere(
+        &server,
+        &[valid.rsplit('.').next().unwrap(), &part(&claims)],
+    );
 }
 
 #[tokio::test]

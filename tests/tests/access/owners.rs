@@ -1,8 +1,8 @@
 //! Owners of contexts and jobs, proxy users, idempotency keys, and the audit log of changes.
 
-use super::support::{Server, TokenFile};
+use super::support::{start_server, start_with_tokens};
 use doyen_tests::api::{Api, path};
-use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::fixtures::{SOON, TokenFile, executable};
 use doyen_tests::http::{Call, Reply};
 use serde_json::{Value, json};
 
@@ -30,10 +30,9 @@ async fn upload(api: &Api) {
 
 #[tokio::test]
 async fn users_share_configured_contexts_and_nothing_else() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&(tokens.settings() + "spark.contexts.shared { a = 1 }")).await;
-    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, USER)));
-    let auditor = server.bearer(&tokens.add("auditor", &["jobs:read", "all-users"]));
+    let server = start_with_tokens("spark.contexts.shared { a = 1 }").await;
+    let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, USER));
+    let auditor = server.user("auditor", &["jobs:read", "all-users"]);
     upload(&alice).await;
     alice
         .wait_context("shared", &["RUNNING"], SOON)
@@ -97,11 +96,10 @@ async fn users_share_configured_contexts_and_nothing_else() {
 
 #[tokio::test]
 async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_identity() {
-    let tokens = TokenFile::new();
     let settings = "access-control.shiro.use-as-proxy-user = on\nspark.contexts.shared { a = 1 }";
-    let server = Server::start(&(tokens.settings() + settings)).await;
-    let [short, long] = ["a", "a~b"].map(|user| server.bearer(&tokens.add(user, USER)));
-    let admin = server.bearer(&tokens.add("admin", &["*"]));
+    let server = start_with_tokens(settings).await;
+    let [short, long] = ["a", "a~b"].map(|user| server.user(user, USER));
+    let admin = server.user("admin", &["*"]);
     upload(&short).await;
     admin
         .wait_context("shared", &["RUNNING"], SOON)
@@ -170,10 +168,8 @@ async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_iden
 
 #[tokio::test]
 async fn an_adhoc_context_runs_as_its_proxy_user() {
-    let tokens = TokenFile::new();
-    let server =
-        Server::start(&(tokens.settings() + "access-control.shiro.use-as-proxy-user = on")).await;
-    let user = server.bearer(&tokens.add("a~b", USER));
+    let server = start_with_tokens("access-control.shiro.use-as-proxy-user = on").await;
+    let user = server.user("a~b", USER);
     upload(&user).await;
     let query = [
         ("cp", "quick"),
@@ -204,7 +200,7 @@ async fn a_driver_needs_no_file_of_the_logins() {
     let token = tokens.add("alice", USER);
     let ini = tempfile::NamedTempFile::new().unwrap();
     let server =
-        Server::start(&(tokens.settings() + &super::support::shiro_settings(ini.path()))).await;
+        start_server(&(tokens.settings() + &super::support::shiro_settings(ini.path()))).await;
     drop(ini);
     server
         .bearer(&token)
@@ -215,10 +211,9 @@ async fn a_driver_needs_no_file_of_the_logins() {
 
 #[tokio::test]
 async fn only_its_owner_reads_the_secrets_of_a_job() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
-    let alice = server.bearer(&tokens.add("alice", USER));
-    let auditor = server.bearer(&tokens.add("auditor", &["jobs:read", "all-users"]));
+    let server = start_with_tokens("").await;
+    let alice = server.user("alice", USER);
+    let auditor = server.user("auditor", &["jobs:read", "all-users"]);
     upload(&alice).await;
     alice.create_process_context("work").await.unwrap();
     // The larger one is not in the job's record.
@@ -242,11 +237,10 @@ async fn only_its_owner_reads_the_secrets_of_a_job() {
 
 #[tokio::test]
 async fn shared_routes_name_no_context_or_job_of_another_user() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
+    let server = start_with_tokens("").await;
     let permissions = [USER, &["cluster:read"]].concat();
-    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &permissions)));
-    let admin = server.bearer(&tokens.add("admin", &["*"]));
+    let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &permissions));
+    let admin = server.user("admin", &["*"]);
     let job = super::console::start_private_job(&alice).await;
     let mut leaks = Vec::new();
     for route in [

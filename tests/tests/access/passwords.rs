@@ -1,7 +1,8 @@
 //! Users of a `shiro.ini`, the limit on guessing, and what the audit log makes of odd names.
 
-use super::support::{Server, doyen, shiro_settings, status, wait_for_status};
-use doyen_tests::fixtures::SOON;
+use super::support::{assert_nowhere, shiro_settings, start_server, status, wait_for_status};
+use doyen_tests::cli::Run;
+use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::http::Call;
 use doyen_tests::wait;
 use serde_json::json;
@@ -10,11 +11,11 @@ use std::fs;
 const INI: &str = "\u{feff}[users]\r\nalice = grün:hunter2, reader\r\nbob = hunter3, jobs:read\r\n\
                    carol = hunter4, unknown\r\n[roles]\r\nreader = *:read\r\n";
 
-async fn start(settings: &str) -> (Server, tempfile::NamedTempFile) {
+async fn start(settings: &str) -> (Fixture, tempfile::NamedTempFile) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, INI).unwrap();
     (
-        Server::start(&(shiro_settings(file.path()) + settings)).await,
+        start_server(&(shiro_settings(file.path()) + settings)).await,
         file,
     )
 }
@@ -45,12 +46,12 @@ async fn users_log_in_with_the_permissions_of_their_roles() {
         "no known permission is none"
     );
     for header in ["Basic", "Basic !", "Basic YWxpY2U=", "Bearer ", "Digest x"] {
-        assert_eq!(status(&server.with(header)).await, 401, "{header}");
+        assert_eq!(status(&server.authorized(0, header)).await, 401, "{header}");
     }
     fs::write(&file, INI.replace("hunter3", "hunter5")).unwrap();
     wait_for_status(&server.basic("bob", "hunter5"), 200).await;
     assert_eq!(status(&server.basic("bob", "hunter3")).await, 401);
-    server.assert_nowhere(&["hunter"]);
+    assert_nowhere(&server, &["hunter"]);
 }
 
 #[tokio::test]
@@ -94,7 +95,7 @@ async fn a_user_name_cannot_forge_a_line_of_the_audit_log() {
             .iter()
             .all(|line| line["user"].is_null() && line["outcome"] == "refused")
     );
-    server.assert_nowhere(&["hunter2"]);
+    assert_nowhere(&server, &["hunter2"]);
 }
 
 #[tokio::test]
@@ -103,14 +104,12 @@ async fn slips_reach_the_operator_and_make_no_user() {
         "[users]\neve = hunter2, analysts\n[roles] # our teams\nanalysts = jobs, context:read\n";
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, ini).unwrap();
-    let server = Server::start(&shiro_settings(file.path())).await;
+    let server = start_server(&shiro_settings(file.path())).await;
     assert_eq!(status(&server.basic("analysts", "jobs")).await, 401);
     assert_eq!(status(&server.basic("eve", "hunter2")).await, 200);
     let place = |line| format!("{}:{line}:", file.path().display());
-    let config = server.cluster.server(0).config.to_str().unwrap();
-    for verb in [&["config", "check"][..], &["doctor"]] {
-        let printed = doyen(&[verb, &["--json", "--config", config]].concat()).stdout;
-        let printed = String::from_utf8(printed).unwrap();
+    for line in ["config check --json", "doctor --json"] {
+        let printed = server.doyen(line).run().stdout;
         assert!(
             printed.contains(&place(4)) && printed.contains("contexts:read"),
             "{printed}"
@@ -118,7 +117,7 @@ async fn slips_reach_the_operator_and_make_no_user() {
     }
     // The server writes its log on a thread of its own, so a line may follow the response.
     let logged = async |text: String| {
-        let file = server.cluster.path().join("server-0.err");
+        let file = server.path().join("server-0.err");
         let found = wait::until(&text, SOON, async || {
             let log = fs::read_to_string(&file).unwrap();
             log.contains(&text).then_some(()).ok_or(log)
@@ -130,7 +129,7 @@ async fn slips_reach_the_operator_and_make_no_user() {
     fs::write(&file, ini.replace(", analysts", ", Analysts")).unwrap();
     wait_for_status(&server.basic("eve", "hunter2"), 403).await;
     logged(place(2) + " eve: role 1 is not defined").await;
-    server.assert_nowhere(&["hunter"]);
+    assert_nowhere(&server, &["hunter"]);
 }
 
 #[tokio::test]
@@ -152,7 +151,7 @@ async fn the_file_is_read_as_editors_save_it() {
         ("mac", text("mac").replace('\n', "").into_bytes()),
     ] {
         fs::write(&file, bytes).unwrap();
-        let server = Server::start(&shiro_settings(file.path())).await;
+        let server = start_server(&shiro_settings(file.path())).await;
         assert_eq!(status(&server.basic(user, "hunter2")).await, 200, "{user}");
     }
     fs::write(&file, latin1(text("jörg"))).unwrap();

@@ -1,15 +1,15 @@
 //! Quotas on every route, at two servers, and the order of a queue.
 
-use super::support::{Server, TokenFile, doyen};
+use super::support::{client_output, start_server};
 use doyen_tests::api::{Api, encode, path};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, executable, stop_clean};
+use doyen_tests::cli::Run;
+use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile, executable, stop_clean};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
-use doyen_tests::wait;
+use doyen_tests::{cli, wait};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::fs;
@@ -21,76 +21,55 @@ use std::process::Command;
 const SHARED: &str = "doyen.engine = process, spark.contexts.shared {}\n\
     spark.jobserver.max-jobs-per-context = 1, doyen.max-queued-jobs-per-context = 500\n";
 
-struct Site {
-    cluster: Cluster,
-    tokens: TokenFile,
-}
-
 /// A user's clients of both servers.
 struct User {
     token: String,
     at: [Api; 2],
 }
 
-impl Site {
-    /// Two servers that know the role `etl`. `admin` has uploaded the binaries `long` and `quick`.
-    async fn start(settings: &str) -> Self {
-        Self::start_with(Options::new(find_doyen(), 2), settings).await
-    }
+/// Two servers that know the role `etl`. `admin` has uploaded the binaries `long` and `quick`.
+async fn start(settings: &str) -> Fixture {
+    start_with(Fixture::servers(2), settings).await
+}
 
-    async fn start_with(mut options: Options, settings: &str) -> Self {
-        let tokens = TokenFile::new();
-        options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
-        let common = "doyen.access.roles.etl = [], doyen.access.protect-metrics = off";
-        options.extra = format!("{}{common}\n{settings}", tokens.settings());
-        let cluster = Cluster::start(options).await.unwrap();
-        for name in ["long", "quick"] {
-            let content = executable(&format!("{name}_job")).unwrap();
-            cluster
-                .api(0)
-                .upload_executable(name, content)
-                .await
-                .unwrap();
-        }
-        Self { cluster, tokens }
+async fn start_with(builder: Builder, settings: &str) -> Fixture {
+    let common = "doyen.access.roles.etl = [], doyen.access.protect-metrics = off";
+    let builder = builder.login("admin").settings(common).settings(settings);
+    let site = builder.start().await;
+    for name in ["long", "quick"] {
+        let content = executable(&format!("{name}_job")).unwrap();
+        site.api(0).upload_executable(name, content).await.unwrap();
     }
+    site
+}
 
-    /// A member of `etl`.
-    fn user(&self, name: &str) -> User {
-        let rights = ["binaries", "contexts", "data", "jobs"];
-        let token = self.tokens.add_with_roles(name, &rights, &["etl"]);
-        let at = [0, 1].map(|server| {
-            let client = self.cluster.api(server).client().clone();
-            Api::new(client.authorized(&format!("Bearer {token}")))
-        });
-        User { token, at }
-    }
+fn member_of_etl(site: &Fixture, name: &str) -> User {
+    let rights = ["binaries", "contexts", "data", "jobs"];
+    let token = site.tokens().add_with_roles(name, &rights, &["etl"]);
+    let at = [0, 1].map(|server| site.bearer_at(server, &token));
+    User { token, at }
+}
 
-    async fn wait_for_shared(&self) {
-        let admin = self.cluster.api(0);
-        admin
-            .wait_context("shared", &["RUNNING"], SOON)
-            .await
-            .unwrap();
-    }
+async fn wait_for_shared(site: &Fixture) {
+    let admin = site.api(0);
+    let running = admin.wait_context("shared", &["RUNNING"], SOON);
+    running.await.unwrap();
+}
 
-    /// Kills each server in turn, and starts it with these further settings.
-    async fn restart_with(&mut self, settings: &str) {
-        for server in 0..2 {
-            let file = self.cluster.path().join(format!("server-{server}.conf"));
-            fs::write(&file, fs::read_to_string(&file).unwrap() + settings + "\n").unwrap();
-            self.cluster.kill(server).await.unwrap();
-            self.cluster.start_server(server).unwrap();
-            self.cluster.wait_up(&[0, 1]).await.unwrap();
-        }
+/// Kills each server in turn, and starts it with these further settings.
+async fn restart_with(site: &mut Fixture, settings: &str) {
+    for server in 0..2 {
+        site.configure(server, settings);
+        site.kill(server).await.unwrap();
+        site.start_server(server).unwrap();
+        site.wait_up(&[0, 1]).await.unwrap();
     }
+}
 
-    async fn stop(self) {
-        let admin = self.cluster.api(0);
-        let names: Vec<String> = serde_json::from_value(get(&admin, "/contexts").await).unwrap();
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        stop_clean(self.cluster, &names).await;
-    }
+async fn stop(site: Fixture) {
+    let names: Vec<String> = serde_json::from_value(get(&site.api(0), "/contexts").await).unwrap();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    stop_clean(site, &names).await;
 }
 
 async fn get(api: &Api, path: &str) -> Value {
@@ -149,12 +128,12 @@ async fn race(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
     let quotas = "doyen.quotas.roles.etl { contexts = 1, jobs = 60, bytes = 1 kB }";
-    let site = Site::start(&format!("{SHARED}{quotas}")).await;
-    let ann = site.user("ann");
-    let bob = site.user("bob");
+    let site = start(&format!("{SHARED}{quotas}")).await;
+    let ann = member_of_etl(&site, "ann");
+    let bob = member_of_etl(&site, "bob");
     let users = [&ann, &bob];
-    let admin = site.cluster.api(1);
-    site.wait_for_shared().await;
+    let admin = site.api(1);
+    wait_for_shared(&site).await;
 
     let create = |n| Call::post(format!("/contexts/c{n}"), "");
     let full = "role etl uses 1 of a quota of 1 contexts";
@@ -201,13 +180,13 @@ async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
     let metrics = admin.get("/metrics").await.unwrap().text();
     assert!(metrics.contains("doyen_quota_highest_use_ratio{resource=\"bytes\"} 0.9\n"));
     assert!(!metrics.contains("doyen_quota_refusals_total{resource=\"contexts\"} 0\n"));
-    site.stop().await;
+    stop(site).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
-    let mut site = Site::start(SHARED).await;
-    let ann = site.user("ann");
+    let mut site = start(SHARED).await;
+    let ann = member_of_etl(&site, "ann");
     let api = &ann.at[1];
     let mut jobs = Vec::new();
     for name in ["a", "b"] {
@@ -220,7 +199,7 @@ async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
         .unwrap();
     let quotas = "doyen.quotas { default { contexts = 9, jobs = 1, bytes = 500 B }\n\
         users.ann.contexts = 1, users.admin.bytes = unlimited }";
-    site.restart_with(quotas).await;
+    restart_with(&mut site, quotas).await;
 
     let contexts = "user ann uses 2 of a quota of 1 contexts";
     let running = "user ann uses 2 of a quota of 1 running and queued jobs";
@@ -262,13 +241,13 @@ async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
         delete(api, format!("/contexts/{name}")).await;
     }
     id_of(send(api, job("long", None)).await);
-    site.stop().await;
+    stop(site).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_waits_for_a_context_that_is_about_to_stop() {
-    let site = Site::start("doyen.engine = process, doyen.quotas.default.contexts = 1").await;
-    let ann = site.user("ann");
+    let site = start("doyen.engine = process, doyen.quotas.default.contexts = 1").await;
+    let ann = member_of_etl(&site, "ann");
     let run = async |server: usize| {
         let call = Call::post("/jobs?cp=quick&mainClass=quick&sync=true", "");
         send(&ann.at[server], call).await.expect(&[200]).unwrap();
@@ -283,14 +262,14 @@ async fn a_request_waits_for_a_context_that_is_about_to_stop() {
     id_of(send(&ann.at[1], job("long", None)).await);
     let second = send(&ann.at[0], job("long", None)).await;
     assert_refused(&second, "user ann uses 1 of a quota of 1 contexts");
-    site.stop().await;
+    stop(site).await;
 }
 
 /// One server with this quota for everybody, and a user with all permissions.
-async fn with_bytes(tokens: &TokenFile, bytes: &str) -> (Server, Api) {
+async fn with_bytes(tokens: &TokenFile, bytes: &str) -> (Fixture, Api) {
     let token = tokens.add("ann", &["*"]);
     let settings = format!("{}doyen.quotas.default.bytes = {bytes}", tokens.settings());
-    let server = Server::start(&settings).await;
+    let server = start_server(&settings).await;
     let ann = server.bearer(&token);
     (server, ann)
 }
@@ -317,7 +296,7 @@ async fn what_a_user_deletes_cannot_fill_the_store() {
         let name = encode(stored["result"]["filename"].as_str().unwrap());
         delete(&ann, format!("/data/{name}")).await;
     }
-    assert_eq!(files_of_size(&server.cluster.data_dir(), 400_000), 2);
+    assert_eq!(files_of_size(&server.data_dir(), 400_000), 2);
 }
 
 fn files_of_size(folder: &Path, bytes: u64) -> usize {
@@ -376,21 +355,22 @@ async fn a_user_lists_and_deletes_the_files_of_applications() {
     assert_eq!(send(&bob, deletion()).await.status, 404);
 
     let token = tokens.add("ann", &["*"]);
-    let shown = server.client_output(&token, find_doyen(), &["application-files"]);
+    let shown = client_output(&server, &token, find_doyen(), &["application-files"]);
     assert!(shown.contains(sha256) && shown.contains("600 B"), "{shown}");
-    server.client_output(
+    client_output(
+        &server,
         &token,
         find_doyen(),
         &["application-files", "delete", sha256],
     );
     assert_eq!(send(&ann, deletion()).await.status, 404);
     send(&ann, file(2)).await.expect(&[201]).unwrap();
-    let shown = server.client_output(&token, "python3", &["-Bc", PYTHON_FILES]);
+    let shown = client_output(&server, &token, "python3", &["-Bc", PYTHON_FILES]);
     assert_eq!(shown, "600 []\n");
 }
 
-fn assert_refused_before_its_body(site: &Site, user: &User) {
-    let address = site.cluster.server(0).http_address();
+fn assert_refused_before_its_body(site: &Fixture, user: &User) {
+    let address = site.server(0).http_address();
     let mut stream = TcpStream::connect(address).unwrap();
     let head = format!(
         "POST /data/f HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {}\r\n\
@@ -414,25 +394,21 @@ except doyen_client.QuotaExceededError as error:
     print(error.status)";
 
 /// Both clients show the use, and give up at a refusal.
-fn assert_clients_report_it(site: &Site, user: &User) {
-    let token = site.cluster.path().join("token");
+fn assert_clients_report_it(site: &Fixture, user: &User) {
+    let token = site.path().join("token");
     fs::write(&token, &user.token).unwrap();
-    let urls =
-        [0, 1].map(|server| format!("http://{}", site.cluster.server(server).http_address()));
-    let run = |arguments: &[&str]| {
-        let mut command = Command::new(find_doyen());
-        command.args(arguments).env("DOYEN_URL", urls.join(","));
-        command.arg("--token-file").arg(&token).output().unwrap()
+    let urls = [0, 1].map(|server| site.url(server));
+    let run = |line| {
+        let mut command = cli::doyen(line);
+        command.env("DOYEN_URL", urls.join(","));
+        command.arg("--token-file").arg(&token).run()
     };
-    let shown = String::from_utf8(run(&["quotas"]).stdout).unwrap();
+    let shown = run("quotas").stdout;
     assert!(
         shown.contains("2 of 1") && shown.contains("600 B of 500 B"),
         "{shown}"
     );
-    let refused = run(&["contexts", "create", "c"]);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert_eq!(refused.status.code(), Some(1), "{said}");
-    assert!(said.contains("QUOTA EXCEEDED: user ann uses 2"), "{said}");
+    run("contexts create c").fails(1, "QUOTA EXCEEDED: user ann uses 2");
     let mut python = Command::new("python3");
     python
         .args(["-Bc", PYTHON])
@@ -444,15 +420,15 @@ fn assert_clients_report_it(site: &Site, user: &User) {
 
 #[tokio::test]
 async fn the_users_of_a_context_take_turns_without_any_quota() {
-    let site = Site::start(SHARED).await;
-    let ann = site.user("ann");
-    let bob = site.user("bob");
-    site.wait_for_shared().await;
+    let site = start(SHARED).await;
+    let ann = member_of_etl(&site, "ann");
+    let bob = member_of_etl(&site, "bob");
+    wait_for_shared(&site).await;
     let mut ids = Vec::new();
     for user in [&ann, &ann, &ann, &bob, &bob] {
         ids.push(id_of(send(&user.at[0], job("long", Some("shared"))).await));
     }
-    let admin = site.cluster.api(0);
+    let admin = site.api(0);
     for next in [0, 3, 1, 4, 2] {
         let running = wait::until("a job runs", SOON, async || {
             let jobs = get(&admin, "/jobs?status=RUNNING").await;
@@ -464,17 +440,16 @@ async fn the_users_of_a_context_take_turns_without_any_quota() {
         assert_eq!(running.await.unwrap(), ids[next], "{ids:?}");
         delete(&admin, format!("/jobs/{}", ids[next])).await;
     }
-    site.stop().await;
+    stop(site).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_statements_count_as_jobs() {
-    let mut options = Options::new(find_doyen(), 2);
-    options.python = Some(Need::Spark.python());
+    let builder = Fixture::servers(2).python(Need::Spark.python());
     JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
-    let site = Site::start_with(options, "doyen.quotas.default { jobs = 2, contexts = 1 }").await;
-    let ann = site.user("ann");
+    let site = start_with(builder, "doyen.quotas.default { jobs = 2, contexts = 1 }").await;
+    let ann = member_of_etl(&site, "ann");
     let request = json!({"kind": "pyspark"});
     let session = Session::create(&ann.at[0], &request).await.unwrap();
     let sleep = "import time; time.sleep(3600)";
@@ -493,17 +468,17 @@ async fn waiting_statements_count_as_jobs() {
     session.cancel(waiting).await.unwrap();
     session.post("pyspark", "2").await.unwrap();
     session.delete().await.unwrap();
-    site.stop().await;
+    stop(site).await;
 }
 
 /// Whether `doyen config check` accepts these settings, and its output.
 fn check_config(settings: &str) -> (bool, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, settings).unwrap();
-    let path = file.path().to_str().unwrap();
-    let checked = doyen(&["config", "check", "--json", "--config", path]);
-    let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
-    (checked.status.success(), said)
+    let checked = cli::doyen("config check --json --config")
+        .arg(file.path())
+        .run();
+    (checked.is_ok(), checked.text())
 }
 
 #[test]

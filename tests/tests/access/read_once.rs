@@ -1,9 +1,8 @@
 //! The configuration is read once, from any kind of file, and drivers get what their server read.
 
-use super::support::{Server, TokenFile, shiro_settings, status, wait_for_status};
+use super::support::{shiro_settings, start_server, status, wait_for_status};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, drivers};
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile, drivers};
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Running, run};
 use doyen_tests::{needs, procfs, wait};
@@ -17,22 +16,20 @@ use std::time::Duration;
 const ECHO: &str = "#!/bin/sh\ncat >&3\n";
 const JOB_CONFIG: &str = "doyen.job-config-roots = [app]\napp.password = hunter2\n";
 
-fn site(extra: String) -> Server {
-    let options = Options::new(find_doyen(), 1);
-    let cluster = Cluster::prepare(Options { extra, ..options }).unwrap();
-    Server { cluster }
+fn site(extra: String) -> Fixture {
+    Fixture::servers(1).settings(extra).prepare()
 }
 
 /// Runs a script of bash with the program as `$0` and the site's file as `$1`.
-fn shell(site: &Server, script: &str) -> Running {
+fn shell(site: &Fixture, script: &str) -> Running {
     let mut command = Command::new("bash");
     command.args(["-c", script]).arg(find_doyen());
-    command.arg(&site.cluster.server(0).config);
-    command.current_dir(site.cluster.path());
-    Running::start(command, site.cluster.path(), "shell").unwrap()
+    command.arg(&site.server(0).config);
+    command.current_dir(site.path());
+    Running::start(command, site.path(), "shell").unwrap()
 }
 
-async fn started(site: &Server, script: &str) -> Running {
+async fn started(site: &Fixture, script: &str) -> Running {
     let mut running = shell(site, script);
     let api = site.stranger();
     let ready = wait::until("the server is ready", SOON, async || {
@@ -44,12 +41,12 @@ async fn started(site: &Server, script: &str) -> Running {
 }
 
 /// A new driver gives its job the value of [`JOB_CONFIG`], which is not among its arguments.
-async fn assert_drivers_have_the_configuration(site: &Server, api: &Api) {
+async fn assert_drivers_have_the_configuration(site: &Fixture, api: &Api) {
     api.upload_executable("echo", ECHO).await.unwrap();
     api.create_process_context("c").await.unwrap();
     let config = api.run_job("c", "echo", "main", &json!({})).await.unwrap();
     assert_eq!(config, json!({"app": {"password": "hunter2"}}));
-    let driver = drivers(&site.cluster)[0];
+    let driver = drivers(site)[0];
     let environment = fs::read(format!("/proc/{driver}/environ")).unwrap();
     let visible = procfs::command_line(driver) + &String::from_utf8_lossy(&environment);
     assert!(!visible.contains("hunter2"), "{visible}");
@@ -76,12 +73,12 @@ async fn a_configuration_from_a_pipe_keeps_its_logins_and_reaches_drivers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drivers_do_not_see_what_became_of_the_files_after_the_start() {
     let site = site("include \"app\"\n".to_owned());
-    let folder = site.cluster.path();
+    let folder = site.path();
     fs::write(folder.join("app.conf"), JOB_CONFIG).unwrap();
     let _running = started(&site, r#"exec "$0" server --config server-0.conf"#).await;
     fs::remove_file(folder.join("app.conf")).unwrap();
     fs::write(folder.join("app.json"), r#"{"app": {"new": 1}}"#).unwrap();
-    fs::write(&site.cluster.server(0).config, "half { written").unwrap();
+    fs::write(&site.server(0).config, "half { written").unwrap();
     assert_drivers_have_the_configuration(&site, &site.stranger()).await;
 }
 
@@ -108,7 +105,7 @@ async fn logins_from_pipes_outlast_the_next_look_at_their_files() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_of_another_account_does_not_inherit_the_configurations_descriptor() {
     let site = site("doyen.engine-user = nobody\n".to_owned());
-    fs::set_permissions(site.cluster.path(), Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(site.path(), Permissions::from_mode(0o755)).unwrap();
     let _running = started(&site, r#"exec "$0" server --config /dev/fd/8 8<"$1""#).await;
     let api = site.stranger();
     let counter = "#!/bin/sh\nwc -c <&8 >&3\n";
@@ -150,10 +147,10 @@ async fn pipes_that_cannot_work_stop_the_start() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_takes_its_configuration_from_a_pipe() {
-    let site = Server::start("").await;
+    let site = start_server("").await;
     let script =
         r#""$0" backup --config <(cat "$1") "$1.backup" && "$0" backup --verify "$1.backup""#;
     let mut bash = Command::new("bash");
     bash.args(["-c", script]).arg(find_doyen());
-    run(bash.arg(&site.cluster.server(0).config)).unwrap();
+    run(bash.arg(&site.server(0).config)).unwrap();
 }

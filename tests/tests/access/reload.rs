@@ -1,11 +1,7 @@
 //! What changes while a server runs: its configuration on SIGHUP, and the state of its credentials.
 
-use super::support::TokenFile;
-use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, drivers, stop_clean};
+use doyen_tests::fixtures::{Fixture, SOON, drivers, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use doyen_tests::wait;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -16,34 +12,32 @@ use tempfile::NamedTempFile;
 /// `ann:pw`.
 const ANN: &str = "Basic YW5uOnB3";
 
-struct Site {
-    cluster: Cluster,
-    tokens: TokenFile,
+struct ReloadingServers {
+    cluster: Fixture,
     _shiro: NamedTempFile,
     text_at_start: String,
 }
 
-impl Site {
+impl ReloadingServers {
     /// Ann logs in with a password, and has the role `etl`.
     async fn start(settings: &str) -> Self {
-        let tokens = TokenFile::new();
         let shiro = NamedTempFile::new().unwrap();
         fs::write(&shiro, "[users]\nann = pw, etl\n").unwrap();
-        let mut options = Options::new(find_doyen(), 2);
-        options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
-        options.extra = format!(
-            "{}access-control.provider = spark.jobserver.auth.ShiroAccessControl\n\
+        let lines = format!(
+            "access-control.provider = spark.jobserver.auth.ShiroAccessControl\n\
              access-control.shiro.config.path = {}\n\
              doyen.access.roles.etl = [data, jobs, contexts, \"events:read\"]\n\
              doyen.engine = process\n{settings}",
-            tokens.settings(),
             json!(shiro.path())
         );
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = Fixture::servers(2)
+            .login("admin")
+            .settings(lines)
+            .start()
+            .await;
         let text_at_start = fs::read_to_string(&cluster.server(0).config).unwrap() + "\n";
         Self {
             cluster,
-            tokens,
             _shiro: shiro,
             text_at_start,
         }
@@ -66,7 +60,7 @@ impl Site {
     }
 
     async fn upload(&self, server: usize, login: &str, name: &str, status: u16) {
-        let client = self.cluster.api(server).client().clone().authorized(login);
+        let client = self.cluster.authorized(server, login);
         let call = Call::post(format!("/data/{name}"), name.repeat(100));
         client.call(call).await.unwrap().expect(&[status]).unwrap();
     }
@@ -86,7 +80,7 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_server_counts_what_one_admitted_while_its_quota_was_off() {
-    let site = Site::start("doyen.quotas.default.bytes = 250B").await;
+    let site = ReloadingServers::start("doyen.quotas.default.bytes = 250B").await;
     site.upload(0, ANN, "a", 200).await;
     site.reload("doyen.quotas.default.bytes = unlimited", "quotas-applied")
         .await;
@@ -107,8 +101,8 @@ async fn every_server_counts_what_one_admitted_while_its_quota_was_off() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_file_changes_nothing_and_a_good_one_ends_a_stream() {
-    let site = Site::start("").await;
-    let ann = Api::new(site.cluster.api(0).client().clone().authorized(ANN));
+    let site = ReloadingServers::start("").await;
+    let ann = site.cluster.authorized(0, ANN);
     let fewer = "doyen.access.roles.etl = [contexts]\n";
     site.reload(
         &format!("{fewer}doyen.quotas.default.jobs = many"),
@@ -146,11 +140,11 @@ async fn a_bad_file_changes_nothing_and_a_good_one_ends_a_stream() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reload_adds_a_lock_and_starts_and_stops_a_pool() {
-    let site = Site::start("").await;
+    let site = ReloadingServers::start("").await;
     let settings = "doyen.spares.p { size = 1, settings { doyen.engine = process } }\n\
         doyen.locks.default.max.num-cpu-cores = 64";
     site.reload(settings, "config-reloaded").await;
-    let ann = Api::new(site.cluster.api(0).client().clone().authorized(ANN));
+    let ann = site.cluster.authorized(0, ANN);
     let refused = ann.create_context("c", &[("num-cpu-cores", "65")]).await;
     let refused = refused.unwrap().text();
     assert!(refused.contains("doyen.locks.default.max"), "{refused}");
@@ -167,11 +161,12 @@ async fn a_reload_adds_a_lock_and_starts_and_stops_a_pool() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expired_tokens_charge_no_role_and_a_bad_line_frees_none() {
-    let site =
-        Site::start("doyen.quotas.roles.etl.bytes = 250B, doyen.access.protect-metrics = off")
-            .await;
-    let bob = format!("Bearer {}", site.tokens.add("bob", &["data"]));
-    let eve = format!("Bearer {}", site.tokens.add("eve", &["data"]));
+    let site = ReloadingServers::start(
+        "doyen.quotas.roles.etl.bytes = 250B, doyen.access.protect-metrics = off",
+    )
+    .await;
+    let bob = format!("Bearer {}", site.cluster.tokens().add("bob", &["data"]));
+    let eve = format!("Bearer {}", site.cluster.tokens().add("eve", &["data"]));
     site.upload(0, &bob, "b", 200).await;
     site.upload(0, &eve, "e", 200).await;
     let line = |user: &str, when: &str| {
@@ -182,7 +177,7 @@ async fn expired_tokens_charge_no_role_and_a_bad_line_frees_none() {
         let hash = user[..1].repeat(64);
         json!({"user": user, "permissions": [], "roles": ["etl"], "sha256": hash, "expires": date.trim()})
     };
-    let file = site.tokens.path();
+    let file = site.cluster.tokens().path();
     let text = fs::read_to_string(file).unwrap();
     let text = format!(
         "{text}{}\n{}\n",

@@ -1,9 +1,9 @@
 //! Every route of the OpenAPI document against no login, a wrong one, an expired one, too few
 //! permissions and another user's object. `sharing` has the same for grants and private uploads.
 
-use super::support::{Server, TokenFile};
+use super::support::{start_server, start_with_tokens};
 use doyen_tests::api::{Api, encode};
-use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile, executable};
 use doyen_tests::http::{Call, Reply};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -203,7 +203,7 @@ pub(crate) async fn documented(api: &Api) -> BTreeSet<String> {
 async fn every_route_checks_the_login_the_permission_and_the_owner() {
     let tokens = TokenFile::new();
     let settings = "doyen.access { protect-metrics = on, stored-tokens = on }";
-    let server = Server::start(&(tokens.settings() + settings)).await;
+    let server = start_server(&(tokens.settings() + settings)).await;
     let tested: BTreeSet<_> = ROUTES.iter().map(|row| without_query(row.0)).collect();
     assert_eq!(
         documented(&server.stranger()).await,
@@ -252,7 +252,7 @@ async fn every_route_checks_the_login_the_permission_and_the_owner() {
 }
 
 /// All objects have survived, and the one permission is enough.
-async fn check_owner(server: &Server, tokens: &TokenFile, objects: &Objects) {
+async fn check_owner(server: &Fixture, tokens: &TokenFile, objects: &Objects) {
     let alice = server.bearer(&tokens.add("alice", &["*"]));
     for &(route, permission, _, status) in ROUTES {
         let api = match permission {
@@ -285,9 +285,9 @@ async fn check_owner(server: &Server, tokens: &TokenFile, objects: &Objects) {
 
 #[tokio::test]
 async fn the_event_stream_shows_only_own_objects_and_ends_with_its_login() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
-    let [alice, bob] = ["alice", "bob"].map(|user| tokens.add(user, &["contexts", "events"]));
+    let server = start_with_tokens("").await;
+    let [alice, bob] =
+        ["alice", "bob"].map(|user| server.tokens().add(user, &["contexts", "events"]));
     let request = reqwest::Client::new().get(server.stranger().client().url("/events"));
     let mut stream = request
         .bearer_auth(&bob)
@@ -311,7 +311,7 @@ async fn the_event_stream_shows_only_own_objects_and_ends_with_its_login() {
     }
     assert!(!text.contains("private"), "{text}");
 
-    tokens.revoke_all();
+    server.tokens().revoke_all();
     let error = loop {
         match stream.chunk().await {
             Ok(chunk) => assert!(chunk.is_some(), "the stream must not look complete"),
@@ -335,7 +335,7 @@ async fn the_proxy_user_of_a_batch_follows_the_servers_rules() {
             [json!("alice"), json!(403), json!(403), json!(403)],
         ),
     ] {
-        let server = Server::start(&(tokens.settings() + settings)).await;
+        let server = start_server(&(tokens.settings() + settings)).await;
         let alice = server.bearer(&tokens.add("alice", &["*"]));
         let script = b"#!/usr/bin/env python3\n".as_slice();
         alice.upload_executable("empty.py", script).await.unwrap();

@@ -1,20 +1,18 @@
 //! The interpreters of a session belong to its user, also when a statement comes as a plain job.
 
-use super::support::{Server, TokenFile};
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{SOON, prepare_spark_context};
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile, prepare_spark_context};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use serde_json::json;
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_users_with_one_session_id_have_two_sessions() {
-    let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 1);
-    (options.python, options.extra) = (Some(Need::Spark.python()), tokens.settings());
-    let server = Server::start_with(options).await;
-    let [alice, bob] = ["alice", "bob"].map(|user| server.bearer(&tokens.add(user, &["*"])));
+    let server = Fixture::servers(1)
+        .python(Need::Spark.python())
+        .tokens(TokenFile::new())
+        .start_first()
+        .await;
+    let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &["*"]));
     let created = prepare_spark_context(&alice, "shared", &[], SOON);
     created.await.unwrap();
     for (user, code, status) in [

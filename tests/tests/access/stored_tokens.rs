@@ -1,53 +1,50 @@
 //! Tokens in the store, and `doyen offboard`.
 
-use super::support::{Server, TokenFile, status, wait_for_status};
+use super::support::{assert_nowhere, start_server, status, wait_for_status};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, executable};
-use doyen_tests::http::{Call, Client};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli::{Ended, Run};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile, executable};
+use doyen_tests::http::Call;
 use doyen_tests::running::Fault;
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::wait;
+use doyen_tests::{cli, wait};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 const STORED: &str = "doyen.access.stored-tokens = on\n";
 const MEMORY: &str = "revoked-tokens.json";
 
 /// Servers whose store gets `admin` as its first token.
-struct Site {
-    cluster: Cluster,
+struct TokenStoreServers {
+    cluster: Fixture,
     admin: String,
     _first: TokenFile,
 }
 
-impl Site {
-    fn options(servers: usize, settings: &str) -> Options {
-        let mut options = Options::new(find_doyen(), servers);
-        options.extra = format!("doyen.engine = process\n{settings}\n");
-        options
+impl TokenStoreServers {
+    async fn start(count: usize, settings: &str) -> Self {
+        Self::start_with(servers(count, settings)).await
     }
 
-    async fn start(mut options: Options) -> Self {
+    async fn start_with(builder: Builder) -> Self {
         let first = TokenFile::new();
         let admin = first.add("admin", &["*"]);
-        options.extra += &format!(
+        let settings = format!(
             "{STORED}doyen.access.first-token-file = {:?}\n",
             first.path()
         );
-        options.authorization = Some(format!("Bearer {admin}"));
+        let builder = builder.settings(settings).bearer(&admin);
         Self {
-            cluster: Cluster::start(options).await.unwrap(),
+            cluster: builder.start().await,
             admin,
             _first: first,
         }
     }
 
     fn api(&self, server: usize, token: &str) -> Api {
-        api(&self.cluster, server, token)
+        self.cluster.bearer_at(server, token)
     }
 
     /// The output of a command of the administrator's.
@@ -57,31 +54,27 @@ impl Site {
     }
 }
 
-fn api(cluster: &Cluster, server: usize, token: &str) -> Api {
-    let client = Client::new(cluster.server(server).http_address());
-    Api::new(client.authorized(&format!("Bearer {token}")))
+fn servers(count: usize, settings: &str) -> Builder {
+    let builder = Fixture::servers(count).settings("doyen.engine = process");
+    builder.settings(settings)
 }
 
-fn run(cluster: &Cluster, server: usize, token: &str, command: &str) -> Output {
-    let url = format!("http://{}", cluster.server(server).http_address());
-    let mut doyen = Command::new(find_doyen());
-    doyen.args(command.split(' ')).current_dir(cluster.path());
-    doyen.env("DOYEN_URL", url).env("DOYEN_TOKEN", token);
-    doyen.output().unwrap()
-}
-
-#[track_caller]
-fn ok(output: &Output) -> String {
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+fn run(cluster: &Cluster, server: usize, token: &str, command: &str) -> Ended {
+    let mut doyen = cli::doyen(command);
+    doyen.current_dir(cluster.path()).env("DOYEN_TOKEN", token);
+    doyen.env("DOYEN_URL", cluster.url(server)).run()
 }
 
 #[track_caller]
-fn assert_fails(output: &Output, expected: &str) {
-    let said = String::from_utf8_lossy(&output.stderr);
+fn ok(ended: &Ended) -> String {
+    ended.ok().trim().to_owned()
+}
+
+#[track_caller]
+fn assert_fails(ended: &Ended, expected: &str) {
     assert!(
-        !output.status.success() && said.contains(expected),
-        "{said}"
+        !ended.is_ok() && ended.stderr.contains(expected),
+        "{ended:?}"
     );
 }
 
@@ -106,7 +99,7 @@ async fn first_status(api: &Api) -> u16 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_that_is_revoked_while_a_server_is_off_never_works_there() {
-    let mut site = Site::start(Site::options(2, "")).await;
+    let mut site = TokenStoreServers::start(2, "").await;
     let ann = site.ok(0, "token create ann -p jobs,contexts");
     assert_eq!(status(&site.api(1, &ann)).await, 200, "it works at once");
 
@@ -136,10 +129,8 @@ async fn a_token_that_is_revoked_while_a_server_is_off_never_works_there() {
         }
     }
 
-    let server = Server {
-        cluster: site.cluster,
-    };
-    server.assert_nowhere(&[&ann[6..], &root[6..]]);
+    let server = site.cluster;
+    assert_nowhere(&server, &[&ann[6..], &root[6..]]);
     let audit = server.audit();
     let line = |method: &str| audit.iter().find(|line| line["method"] == method).unwrap();
     assert_eq!(line("PUT")["grantee"], "user ann");
@@ -150,7 +141,7 @@ async fn a_token_that_is_revoked_while_a_server_is_off_never_works_there() {
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_administrators_at_two_servers_lose_no_change() {
-    let site = Site::start(Site::options(2, "")).await;
+    let site = TokenStoreServers::start(2, "").await;
     let work = |server: usize| {
         let kept = (0..10).map(|round| {
             let leaver = format!("leaver-{server}-{round}");
@@ -178,7 +169,7 @@ async fn two_administrators_at_two_servers_lose_no_change() {
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_ends_a_stream_and_reaches_a_server_that_was_paused() {
-    let mut site = Site::start(Site::options(2, "doyen.times.downing-delay = 30s")).await;
+    let mut site = TokenStoreServers::start(2, "doyen.times.downing-delay = 30s").await;
     let holder = site.cluster.holder().await.unwrap();
     let other = 1 - holder;
     let ann = site.ok(holder, "token create ann -p jobs,events");
@@ -212,9 +203,8 @@ async fn stored_tokens_outlast_an_outage_of_the_store_only_for_their_time() {
     let mut postgres = Postgres::start().await.unwrap();
     let file = TokenFile::new();
     let settings = file.settings() + "doyen.access.stored-tokens-max-age = 10s";
-    let mut options = Site::options(1, &settings);
-    options.use_postgres(&postgres.url(postgres.port));
-    let mut site = Site::start(options).await;
+    let builder = servers(1, &settings).postgres(&postgres.url(postgres.port));
+    let mut site = TokenStoreServers::start_with(builder).await;
     let in_file = format!(
         "token create monitor -p cluster --file {}",
         file.path().display()
@@ -252,7 +242,7 @@ async fn stored_tokens_outlast_an_outage_of_the_store_only_for_their_time() {
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_and_a_repair_keep_tokens_and_a_server_repeats_a_lost_revocation() {
-    let site = Site::start(Site::options(1, "")).await;
+    let site = TokenStoreServers::start(1, "").await;
     let [stays, before, after] = ["stays", "before", "after"]
         .map(|user| site.ok(0, &format!("token create {user} -p jobs")));
     site.ok(0, "token revoke --user before");
@@ -264,15 +254,14 @@ async fn a_restore_and_a_repair_keep_tokens_and_a_server_repeats_a_lost_revocati
     );
     site.ok(0, "token revoke --user after");
 
-    let mut options = Site::options(1, STORED);
-    options.authorization = Some(format!("Bearer {}", site.admin));
-    let mut copy = Cluster::prepare(options).unwrap();
-    let statuses = async |copy: &mut Cluster| {
+    let builder = servers(1, STORED).bearer(&site.admin);
+    let mut copy = builder.prepare();
+    let statuses = async |copy: &mut Fixture| {
         copy.start_server(0).unwrap();
         copy.wait_up(&[0]).await.unwrap();
         let mut statuses = Vec::new();
         for token in [&stays, &before, &after] {
-            statuses.push(status(&api(copy, 0, token)).await);
+            statuses.push(status(&copy.bearer(token)).await);
         }
         copy.stop(0).await.unwrap();
         statuses
@@ -301,14 +290,12 @@ async fn a_token_file_is_moved_in_and_an_old_copy_brings_nothing_back() {
     let path = folder.path().join("tokens");
     let file = path.to_str().unwrap();
     let [admin, ann, bob, _] = ["admin", "ann", "bob", "monitor"].map(|user| {
-        let arguments = [
-            "token", "create", user, "-p", "*", "--roles", "a b", "--file", file,
-        ];
-        ok(&super::support::doyen(&arguments))
+        let arguments = [user, "-p", "*", "--roles", "a b", "--file", file];
+        ok(&cli::doyen("token create").args(arguments).run())
     });
     let old_copy = fs::read(file).unwrap();
-    let server = Server::start(&format!("{STORED}doyen.token-file = {file:?}")).await;
-    let doyen = |command: &str| run(&server.cluster, 0, &admin, command);
+    let server = start_server(&format!("{STORED}doyen.token-file = {file:?}")).await;
+    let doyen = |command: &str| run(&server, 0, &admin, command);
 
     // A record that expires early would be deleted, and the file would admit its token again.
     let line = String::from_utf8_lossy(&old_copy).into_owned();
@@ -349,7 +336,7 @@ async fn a_token_file_is_moved_in_and_an_old_copy_brings_nothing_back() {
 
 #[tokio::test]
 async fn nobody_gives_a_token_more_than_they_have() {
-    let site = Site::start(Site::options(1, "")).await;
+    let site = TokenStoreServers::start(1, "").await;
     let ann = site.ok(0, "token create ann -p tokens,jobs:read --roles analysts");
     let doyen = |command: &str| run(&site.cluster, 0, &ann, command);
     let admins = parsed(&site.ok(0, "token list --json"))[0]["id"].clone();
@@ -373,7 +360,7 @@ async fn nobody_gives_a_token_more_than_they_have() {
 
 #[tokio::test]
 async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
-    let site = Site::start(Site::options(1, "")).await;
+    let site = TokenStoreServers::start(1, "").await;
     let token = site.ok(0, "token create ann -p binaries,contexts,jobs,data");
     let ann = site.api(0, &token);
     let admin = site.api(0, &site.admin);
@@ -430,13 +417,10 @@ async fn check_differing_files(settings: &str, server: usize, refusal: &str) {
     let files = [TokenFile::new(), TokenFile::new()];
     let admin = files.each_ref().map(|file| file.add("admin", &["*"]));
     files[1].add("ann", &["jobs"]);
-    let mut options = Site::options(2, settings);
-    options.authorization = Some(format!("Bearer {}", admin[0]));
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let builder = servers(2, settings).bearer(&admin[0]);
+    let mut cluster = builder.prepare();
     for (server, file) in files.iter().enumerate() {
-        let config = cluster.server(server).config.clone();
-        let text = fs::read_to_string(&config).unwrap() + "\n" + &file.settings();
-        fs::write(config, text).unwrap();
+        cluster.configure(server, &file.settings());
         cluster.start_server(server).unwrap();
     }
     cluster.wait_up(&[0, 1]).await.unwrap();
@@ -453,12 +437,12 @@ async fn check_differing_files(settings: &str, server: usize, refusal: &str) {
     until_reported(true).await;
     let doctor = format!("doctor --config {}", cluster.server(0).config.display());
     let said = run(&cluster, 0, &admin[0], &doctor).stdout;
-    assert!(String::from_utf8_lossy(&said).contains("token files differ"));
+    assert!(said.contains("token files differ"));
     assert_fails(&run(&cluster, server, &admin[0], "offboard ann"), refusal);
     if settings == STORED {
         let with_token = run(&cluster, 1, &admin[0], "offboard ann");
         assert_fails(&with_token, "revoked 1 tokens");
-        assert_eq!(String::from_utf8_lossy(&with_token.stdout), "");
+        assert_eq!(with_token.stdout, "");
     }
 
     fs::copy(files[0].path(), files[1].path()).unwrap();

@@ -1,14 +1,21 @@
 //! `doyen token` and the token file.
 
-use super::support::{Server, doyen, status, wait_for_status};
+use super::support::{assert_nowhere, start_server, status, wait_for_status};
+use doyen_tests::cli::{self, Ended, Run};
+use doyen_tests::fixtures::TokenFile;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+fn run_token(file: &str, arguments: &[&str]) -> Ended {
+    cli::doyen("token")
+        .args(arguments)
+        .args(["--file", file])
+        .run()
+}
+
 fn token(file: &str, arguments: &[&str]) -> String {
-    let output = doyen(&[&["token"], arguments, &["--file", file]].concat());
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    run_token(file, arguments).ok().trim().to_owned()
 }
 
 #[tokio::test]
@@ -21,7 +28,7 @@ async fn tokens_are_created_and_revoked_while_the_server_runs() {
         fs::metadata(file).unwrap().permissions().mode() & 0o777,
         0o600
     );
-    let server = Server::start(&format!("doyen.token-file = {file:?}")).await;
+    let server = start_server(&format!("doyen.token-file = {file:?}")).await;
     assert_eq!(status(&server.bearer(&admin)).await, 200);
     assert_eq!(status(&server.basic("", &admin)).await, 200);
 
@@ -54,12 +61,7 @@ async fn tokens_are_created_and_revoked_while_the_server_runs() {
 
     token(file, &["revoke", id]);
     wait_for_status(&server.bearer(&etl), 401).await;
-    assert_eq!(
-        doyen(&["token", "revoke", id, "--file", file])
-            .status
-            .code(),
-        Some(1)
-    );
+    assert_eq!(run_token(file, &["revoke", id]).code, Some(1));
     assert_eq!(status(&server.bearer(&admin)).await, 200);
 
     // The broken edit may have been a revocation, so the old content must not stay in force.
@@ -75,14 +77,14 @@ async fn tokens_are_created_and_revoked_while_the_server_runs() {
     wait_for_status(&server.bearer(&admin), 200).await;
 
     assert_eq!(status(&server.basic(&admin, "")).await, 401);
-    server.assert_nowhere(&[&admin[6..], &etl[6..]]);
+    assert_nowhere(&server, &[&admin[6..], &etl[6..]]);
 }
 
 #[tokio::test]
 async fn a_flood_of_wrong_tokens_does_not_lock_out_a_valid_one() {
-    let tokens = super::support::TokenFile::new();
+    let tokens = TokenFile::new();
     let valid = tokens.add("alice", &["jobs"]);
-    let server = Server::start(&tokens.settings()).await;
+    let server = start_server(&tokens.settings()).await;
     let wrong = server.bearer("doyen_0123");
     let mut attempts = 0;
     while status(&wrong).await == 401 {
@@ -110,11 +112,10 @@ fn wrong_arguments_are_explained_and_write_nothing() {
         ),
         (&["revoke", "--user", "alice"], "cannot read"),
     ] {
-        let output = doyen(&[&["token"], arguments, &["--file", path.to_str().unwrap()]].concat());
-        let said = String::from_utf8_lossy(&output.stderr);
+        let ended = run_token(path.to_str().unwrap(), arguments);
         assert!(
-            !output.status.success() && said.contains(expected),
-            "{said}"
+            !ended.is_ok() && ended.stderr.contains(expected),
+            "{ended:?}"
         );
         assert!(!path.exists());
     }

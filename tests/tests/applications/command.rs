@@ -1,15 +1,14 @@
 //! `doyen run` while servers, drivers and the command itself are killed.
 
-use super::Site;
+use super::SparkServers;
 use doyen_tests::applications::SOON;
+use doyen_tests::cli::Run;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::drivers;
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, Running, send};
-use doyen_tests::{leftovers, procfs, wait, wheel};
+use doyen_tests::{cli, leftovers, procfs, wait, wheel};
 use std::path::PathBuf;
-use std::process::Command;
 use tempfile::TempDir;
 
 /// Counts its runs in its argument's `.runs`, prints its pid, and waits until that file exists.
@@ -29,7 +28,7 @@ pub(super) struct User {
 
 impl User {
     pub(super) fn of(cluster: &Cluster, servers: &[usize]) -> Self {
-        let url = |index: &usize| format!("http://{}", cluster.server(*index).http_address());
+        let url = |index: &usize| cluster.url(*index);
         Self {
             urls: servers.iter().map(url).collect::<Vec<_>>().join(","),
             folder: tempfile::tempdir().unwrap(),
@@ -45,10 +44,9 @@ impl User {
     }
 
     pub(super) fn start(&self, arguments: &[&str]) -> Running {
-        let mut command = Command::new(find_doyen());
+        let mut command = cli::doyen("run");
         command.env_clear().env("DOYEN_URL", &self.urls);
-        command.current_dir(self.folder.path());
-        command.arg("run").args(arguments);
+        command.current_dir(self.folder.path()).args(arguments);
         let output = tempfile::tempdir_in(self.folder.path()).unwrap().keep();
         Running::start(command, &output, "run").unwrap()
     }
@@ -91,7 +89,7 @@ pub(super) async fn end(mut running: Running) -> (i32, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
     let restarts = "doyen.restart.policy = on-failure";
-    let mut site = Site::start(&Need::Spark.python(), 3, restarts).await;
+    let mut site = SparkServers::start(&Need::Spark.python(), 3, restarts).await;
     let holder = site.cluster.holder().await.unwrap();
     let order = [vec![holder], site.cluster.others(holder)].concat();
     let user = User::of(&site.cluster, &order);
@@ -132,7 +130,7 @@ async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     let folder = user.folder.path().display();
     // Spark puts the jars of packages on Python's path.
@@ -162,7 +160,7 @@ async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     let script = "import time\nfrom pyspark.sql import SparkSession\n\
         spark = SparkSession.builder.config('spark.ui.enabled', True).getOrCreate()\n\
@@ -197,11 +195,9 @@ async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
         is_shown.then(|| report.clone()).ok_or(report.to_string())
     });
     let context = shown.await.unwrap()["context"].as_str().unwrap().to_owned();
-    let mut describe = Command::new(find_doyen());
-    describe
-        .env_clear()
-        .args(["jobs", job, "--url", &user.urls]);
-    let described = String::from_utf8(describe.output().unwrap().stdout).unwrap();
+    let mut describe = cli::doyen("jobs");
+    describe.env_clear().args([job, "--url", &user.urls]);
+    let described = describe.run().stdout;
     let is_exposed = described.contains("hunter2") || described.contains("127.0.0.1");
     let line = "doyen run ui.py --name n --conf spark.a=file";
     assert!(described.contains(line) && !is_exposed, "{described}");

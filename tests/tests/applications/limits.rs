@@ -1,7 +1,7 @@
 //! Large files, and as many arguments as Linux takes.
 
 use super::command::User;
-use super::{SHARED, Site};
+use super::{SHARED, SparkServers};
 use doyen_tests::applications::{SOON, run, upload};
 use doyen_tests::fixtures::{cluster, create_spark_context, stop_clean};
 use doyen_tests::needs::Need;
@@ -57,7 +57,7 @@ print('found', packed(), SparkContext().parallelize([0], 1).map(packed).first())
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_environment_takes_little_memory() {
     let python = Need::Spark.python();
-    let site = Site::start(&python, 1, "").await;
+    let site = SparkServers::start(&python, 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     for folder in ["bin", "lib"] {
         fs::create_dir(user.path(folder)).unwrap();
@@ -104,7 +104,7 @@ async fn a_large_environment_takes_little_memory() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_arguments_and_names_arrive() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let api = &site.api;
     let script = "import os, sys\nfrom pyspark import SparkContext\nSparkContext()\n\
         print('got', len(sys.argv), sum(map(len, sys.argv[1:])), len(os.environ['LONG']), \

@@ -1,6 +1,6 @@
 //! No output is deleted, and no failure hangs, in silence.
 
-use super::{SHARED, Site};
+use super::{SHARED, SparkServers};
 use doyen_tests::application_losses::{
     check_archive_of_context, check_background_processes, check_kill, check_left_files,
     check_remaining_threads,
@@ -10,7 +10,7 @@ use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::needs::Need;
 
 async fn is_told(spark: Need, context: Option<&str>) {
-    let site = Site::start(&spark.python(), 1, "").await;
+    let site = SparkServers::start(&spark.python(), 1, "").await;
     let api = &site.api;
     let folder = tempfile::tempdir().unwrap();
     if let Some(name) = context {

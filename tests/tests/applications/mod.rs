@@ -11,8 +11,7 @@ mod supervised;
 use doyen_tests::api::Api;
 use doyen_tests::applications::{SOON, check_class, check_script, end, run, submit};
 use doyen_tests::applications::{upload, upload_jar};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{create_spark_context, stop_clean};
+use doyen_tests::fixtures::{Fixture, create_spark_context, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
@@ -23,24 +22,26 @@ use std::path::{Path, PathBuf};
 
 const SHARED: Option<&str> = Some("shared");
 
-struct Site {
-    cluster: Cluster,
+struct SparkServers {
+    cluster: Fixture,
     api: Api,
     job_api: JobApi,
 }
 
-impl Site {
+impl SparkServers {
     async fn start(python: &Path, servers: usize, settings: &str) -> Self {
         let job_api = JobApi::install(find_doyen(), python).unwrap();
-        let mut options = Options::new(find_doyen(), servers);
-        options.python = Some(python.to_owned());
-        options.extra = format!(
+        let lines = format!(
             "spark.context-settings {{\n  context-init-timeout = {}s\n  \
              spark.sql.shuffle.partitions = 2\n  {settings}\n  \
              spark.driver.extraJavaOptions = \"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"\n}}\n",
             SOON.as_secs()
         );
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = Fixture::servers(servers)
+            .python(python)
+            .settings(lines)
+            .start()
+            .await;
         Self {
             api: cluster.api(0),
             cluster,
@@ -107,7 +108,7 @@ async fn failures_have_code_and_cause(api: &Api, jar: &str) {
     }
 }
 
-async fn in_contexts_of_their_own(site: &Site) {
+async fn in_contexts_of_their_own(site: &SparkServers) {
     let api = &site.api;
     let jar = upload_jar(&site.api, &site.job_api).await.unwrap();
     let ended = check_class(api, &jar, None).await.unwrap();
@@ -117,7 +118,7 @@ async fn in_contexts_of_their_own(site: &Site) {
     failures_have_code_and_cause(api, &jar).await;
 }
 
-async fn classes_in_a_shared_context(site: &Site) {
+async fn classes_in_a_shared_context(site: &SparkServers) {
     let api = &site.api;
     let jar = upload_jar(&site.api, &site.job_api).await.unwrap();
     let ended = check_class(api, &jar, SHARED).await.unwrap();
@@ -149,7 +150,7 @@ async fn classes_in_a_shared_context(site: &Site) {
     );
 }
 
-async fn scripts_in_a_shared_context(site: &Site) {
+async fn scripts_in_a_shared_context(site: &SparkServers) {
     let api = &site.api;
     check_script(api, SHARED).await.unwrap();
     let direct = "import pyspark.sql\nspark = pyspark.sql.SparkSession(pyspark.SparkContext('local', 'n'))\n\
@@ -233,7 +234,7 @@ async fn files_that_a_script_leaves(api: &Api) {
     with_its_own.has(0, &["it has mine"]);
 }
 
-async fn in_a_shared_context(site: &Site) {
+async fn in_a_shared_context(site: &SparkServers) {
     let created = create_spark_context(&site.api, "shared", &[], SOON);
     created.await.unwrap();
     classes_in_a_shared_context(site).await;
@@ -248,7 +249,7 @@ async fn in_a_shared_context(site: &Site) {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_run_alone_and_in_a_shared_context() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let user = command::User::of(&site.cluster, &[0]);
     let pi = site.example("pi.py").display().to_string();
     let line = [&pi, "--name", "pi", "--idempotency-key", "k", "--", "2"];
@@ -267,7 +268,7 @@ async fn applications_run_alone_and_in_a_shared_context() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_starts_spark_itself_and_its_exit_code_decides() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     in_contexts_of_their_own(&site).await;
     site.stop(&[]).await;
 }
@@ -275,7 +276,7 @@ async fn an_application_starts_spark_itself_and_its_exit_code_decides() {
 #[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_run_on_spark_4() {
-    let site = Site::start(&Need::Spark4.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark4.python(), 1, "").await;
     in_contexts_of_their_own(&site).await;
     in_a_shared_context(&site).await;
     site.stop(&["shared"]).await;
@@ -284,7 +285,7 @@ async fn applications_run_on_spark_4() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_of_pyspark_run_unchanged_in_a_shared_context() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let api = &site.api;
     create_spark_context(api, "shared", &[], SOON)
         .await

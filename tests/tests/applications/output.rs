@@ -1,10 +1,10 @@
 //! An application's standard output arrives whole and alone, or `doyen run` fails; its warnings.
 
-use super::Site;
+use super::SparkServers;
 use doyen_tests::api::Api;
 use doyen_tests::applications::SOON;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{create_spark_context, drivers};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, create_spark_context, drivers};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -62,7 +62,7 @@ struct Run(Running, PathBuf);
 
 impl Shell {
     pub(crate) fn of(cluster: &Cluster, servers: &[usize]) -> Self {
-        let url = |index: &usize| format!("http://{}", cluster.server(*index).http_address());
+        let url = |index: &usize| cluster.url(*index);
         let shell = Self {
             urls: servers.iter().map(url).collect::<Vec<_>>().join(","),
             folder: tempfile::tempdir().unwrap(),
@@ -161,7 +161,7 @@ impl Run {
 }
 
 /// A small export by every way of reading it, in the running context `shared`.
-pub(super) async fn streams_stay_apart(site: &Site) {
+pub(super) async fn streams_stay_apart(site: &SparkServers) {
     let shell = Shell::of(&site.cluster, &[0]);
     let job = shell
         .exports_are_exact(&site.job_api, "--context shared", 100)
@@ -247,7 +247,7 @@ async fn a_script_has_the_output_of_its_jvm(api: &Api, shell: &Shell) {
 }
 
 async fn in_both_kinds_of_context(python: &Path) {
-    let site = Site::start(python, 1, "").await;
+    let site = SparkServers::start(python, 1, "").await;
     let api = &site.api;
     let shell = Shell::of(&site.cluster, &[0]);
     create_spark_context(api, "shared", &[], SOON)
@@ -285,7 +285,7 @@ async fn standard_output_is_exact_on_spark_4() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standard_output_outlives_a_server_and_a_lost_driver_is_reported() {
-    let mut site = Site::start(&Need::Spark.python(), 3, "").await;
+    let mut site = SparkServers::start(&Need::Spark.python(), 3, "").await;
     let holder = site.cluster.holder().await.unwrap();
     let others = site.cluster.others(holder);
     let shell = Shell::of(&site.cluster, &[holder, others[0]]);
@@ -306,10 +306,11 @@ async fn standard_output_outlives_a_server_and_a_lost_driver_is_reported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_stored_logs_only_an_application_that_prints_fails() {
     JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(Need::Spark.python());
-    options.extra = "doyen.max-log-size = 0".to_owned();
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .python(Need::Spark.python())
+        .settings("doyen.max-log-size = 0")
+        .start()
+        .await;
     let shell = Shell::of(&cluster, &[0]);
     shell
         .start("$doyen run export.py 1")
@@ -320,7 +321,7 @@ async fn without_stored_logs_only_an_application_that_prints_fails() {
     stop(cluster).await;
 }
 
-async fn stop(mut cluster: Cluster) {
+async fn stop(mut cluster: Fixture) {
     let gone = wait::until("the drivers end", SOON, async || {
         let left = drivers(&cluster);
         left.is_empty().then_some(()).ok_or(format!("{left:?}"))

@@ -1,6 +1,6 @@
 //! Each way in which an application is ended from outside.
 
-use super::{SHARED, Site};
+use super::{SHARED, SparkServers};
 use doyen_tests::application_control::{
     check_class_stop, check_script_stop, check_supervision, kill, logged,
 };
@@ -31,7 +31,7 @@ enum Stop {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_end_from_outside_finishes_an_application_or_leaves_its_script() {
-    let site = Site::start(
+    let site = SparkServers::start(
         &Need::Spark.python(),
         1,
         "doyen.application.grace-period = 2s",
@@ -89,7 +89,7 @@ async fn no_end_from_outside_finishes_an_application_or_leaves_its_script() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_grace_and_supervision_work_in_client_mode() {
     let python = Need::Spark.python();
-    let site = Site::start(&python, 1, "").await;
+    let site = SparkServers::start(&python, 1, "").await;
     check_script_stop(&site.api, None, Some(&python))
         .await
         .unwrap();
@@ -101,7 +101,7 @@ async fn variables_grace_and_supervision_work_in_client_mode() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn variables_grace_and_supervision_work_in_a_shared_context() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     create_spark_context(&site.api, "shared", &[], SOON)
         .await
         .unwrap();

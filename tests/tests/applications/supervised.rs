@@ -1,6 +1,6 @@
 //! A supervised stream writes each row once, whatever fails.
 
-use super::Site;
+use super::SparkServers;
 use super::command::{User, end};
 use doyen_tests::applications::SOON;
 use doyen_tests::fixtures::create_spark_context;
@@ -50,7 +50,7 @@ async fn feed(root: &Path, batch: usize, run: &Running) {
 }
 
 async fn each_row_is_written_once(contexts: &[&str]) {
-    let mut site = Site::start(&Need::Spark.python(), 3, "spark.log.level = WARN").await;
+    let mut site = SparkServers::start(&Need::Spark.python(), 3, "spark.log.level = WARN").await;
     let holder = site.cluster.holder().await.unwrap();
     let order = [vec![holder], site.cluster.others(holder)].concat();
     site.api = site.cluster.api(order[1]);

@@ -1,12 +1,11 @@
 //! Files that are no whole backup, wrong places, and folders of another user.
 
-use super::support::{command, doyen, empty_site, golden, run};
+use super::support::{doyen, empty_site, golden, output, run};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::program::find_doyen;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// `nobody` and `nogroup`.
@@ -38,7 +37,7 @@ async fn a_file_that_is_no_whole_backup_is_refused_before_anything_is_written() 
     doyen(&site, "backup", &file, &["--verify"])
         .await
         .assert(1, &["is cut short"]);
-    let mut piped = command(&site, "restore");
+    let mut piped = site.doyen("restore");
     piped.arg("-").stdin(Stdio::piped());
     run(piped).await.assert(2, &["not a pipe"]);
 }
@@ -60,12 +59,13 @@ async fn a_backup_needs_a_site_replaces_no_file_and_reports_what_the_site_lacks(
     doyen(&site, "backup", site.path(), &["--force"])
         .await
         .assert(2, &["not a regular file"]);
-    let mut full = command(&site, "backup");
+    let mut full = site.doyen("backup");
     full.arg("-")
         .stdout(File::options().write(true).open("/dev/full").unwrap());
     run(full).await.assert(1, &["No space left"]);
-    let streamed = doyen(&site, "backup", Path::new("-"), &[]).await;
-    fs::write(&file, streamed.output).unwrap();
+    let mut streamed = site.doyen("backup");
+    streamed.arg("-");
+    fs::write(&file, output(streamed).await.stdout).unwrap();
     doyen(&site, "backup", &file, &["--verify"])
         .await
         .assert(0, &["intact"]);

@@ -1,8 +1,7 @@
 //! A disk that is full: a small tmpfs, in a mount namespace of the test's own.
 
 use super::support::{
-    assert_answers, command, doyen, empty_site, golden, populate, run, start, submission,
-    until_status,
+    assert_answers, doyen, empty_site, golden, populate, run, submission, until_status,
 };
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{CONTEXT, SOON, stop_clean};
@@ -90,14 +89,14 @@ async fn a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeat
     disk.make_room();
     let file = site.path().join("out/a.backup");
     let out = Disk::mount(file.parent().unwrap());
-    run(command(&site, "server"))
+    run(site.doyen("server"))
         .await
         .assert(1, &["half-restored site"]);
     doyen(&site, "backup", &file, &[])
         .await
         .assert(1, &["half-restored site"]);
     doyen(&site, "restore", &golden(), &[]).await.assert(0, &[]);
-    start(&mut site).await;
+    site.start_all().await;
 
     let first = doyen(&site, "backup", &file, &["--json"]).await.json();
     assert_eq!(first["ended_jobs"], 4);
@@ -122,7 +121,7 @@ async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowled
     }
     let mut site = empty_site(1, "");
     let disk = Disk::mount(&site.data_dir());
-    start(&mut site).await;
+    site.start_all().await;
     let api = site.api(0);
     upload_printer(&api).await;
     let answers = populate(&api).await;

@@ -1,16 +1,16 @@
 //! Real stores that go back or lose a record of the cluster, and `doyen repair`.
 
-use super::support::{self, Answers, End, assert_answers, populate, until_status};
+use super::support::{self, Answers, assert_answers, populate, until_status};
 use crate::health::assert_named;
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, drivers, stop_clean};
+use doyen_tests::cli::Ended;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, drivers, start_zookeeper, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, run, send};
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::services::zookeeper::{self, ZooKeeper};
+use doyen_tests::services::zookeeper::ZooKeeper;
 use doyen_tests::{leftovers, wait};
 use serde_json::json;
 use std::fs;
@@ -29,24 +29,19 @@ fn replace(to: &Path, from: &Path) {
     run(Command::new("cp").arg("-a").args([from, to])).unwrap();
 }
 
-async fn on_zookeeper(servers: usize) -> (ZooKeeper, Cluster) {
-    let one = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    let store = ZooKeeper::start(one, &mut |_| ()).await.unwrap();
-    let mut options = Options::new(find_doyen(), servers);
-    options.use_zookeeper(&store.connection_string());
-    (store, Cluster::start(options).await.unwrap())
+async fn on_zookeeper(servers: usize) -> (ZooKeeper, Fixture) {
+    let store = start_zookeeper().await;
+    let builder = Fixture::servers(servers).zookeeper(&store.connection_string());
+    (store, builder.start().await)
 }
 
-async fn repair(site: &Cluster, flags: &[&str]) -> End {
-    let mut command = support::command(site, "repair");
+async fn repair(site: &Cluster, flags: &[&str]) -> Ended {
+    let mut command = site.doyen("repair");
     command.args(flags);
     support::run(command).await
 }
 
-async fn exits_with_75(site: &mut Cluster, index: usize) {
+async fn exits_with_75(site: &mut Fixture, index: usize) {
     assert_eq!(site.reap(index, SOON).await.unwrap().code(), Some(75));
 }
 
@@ -61,7 +56,7 @@ async fn until_named(api: &Api, call: &Call, cause: &str) {
 }
 
 /// Starts a server, which must not become ready, and must say why.
-async fn waits(site: &mut Cluster, index: usize, cause: &str) {
+async fn waits(site: &mut Fixture, index: usize, cause: &str) {
     site.start_server(index).unwrap();
     let api = site.api(index);
     for call in [Call::get("/readyz"), Call::post("/contexts/new", "")] {
@@ -75,7 +70,7 @@ async fn until_drivers_exit(site: &Cluster) {
     wait::until("drivers exit", SOON, are_gone).await.unwrap();
 }
 
-async fn serves_again(mut site: Cluster, answers: &Answers) {
+async fn serves_again(mut site: Fixture, answers: &Answers) {
     site.come_back().await.unwrap();
     let api = site.api(0);
     assert_answers(&api, answers).await;
@@ -124,7 +119,7 @@ async fn a_restored_zookeeper_revives_no_paused_holder_and_is_repaired() {
     for index in 0..2 {
         exits_with_75(&mut site, index).await;
     }
-    support::start(&mut site).await;
+    site.start_all().await;
     let job = api.job(&job).await.unwrap();
     assert_eq!(job["result"]["errorClass"], "doyen.Restored");
     repair(&site, &[]).await.assert(1, &["Nothing was written"]);
@@ -166,7 +161,7 @@ async fn each_record_that_zookeeper_loses_is_named_and_repaired() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_and_awaits_the_leases()
 {
-    let mut site = Cluster::start(Options::new(find_doyen(), 1)).await.unwrap();
+    let mut site = Fixture::servers(1).start().await;
     let api = site.api(0);
     let answers = populate(&api).await;
     let settings = [
@@ -183,7 +178,7 @@ async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_and_
     replace(&copy, &data);
     send(store, Fault::Continue).unwrap();
     site.stop(0).await.unwrap();
-    support::start(&mut site).await;
+    site.start_all().await;
     site.stop(0).await.unwrap();
 
     send(store, Fault::Stop).unwrap();
@@ -223,16 +218,15 @@ async fn kill_with_children(store: &mut Postgres) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgresql_that_went_back_while_nothing_ran_is_noticed_and_repaired() {
     let mut store = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_postgres(&store.url(store.port));
-    let mut site = Cluster::start(options).await.unwrap();
+    let builder = Fixture::servers(1).postgres(&store.url(store.port));
+    let mut site = builder.start().await;
     let answers = populate(&site.api(0)).await;
     let copy = site.path().join("copy");
     site.stop(0).await.unwrap();
     kill_with_children(&mut store).await;
     replace(&copy, &store.data());
     store.restart().await.unwrap();
-    support::start(&mut site).await;
+    site.start_all().await;
     site.api(0).delete_context(CONTEXT).await.unwrap();
     until_drivers_exit(&site).await;
     site.stop(0).await.unwrap();

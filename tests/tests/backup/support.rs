@@ -1,15 +1,16 @@
 //! Sites with something in them, and the commands under test.
 
 use doyen_tests::api::{Api, Query, encode, path};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON};
+use doyen_tests::cli::Ended;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON};
 use doyen_tests::http::Call;
-use doyen_tests::program::{find_doyen, root};
+use doyen_tests::program::root;
 use doyen_tests::wait;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 /// Its class says what it does.
 const JOB: &str = r#"#!/bin/sh
@@ -24,73 +25,34 @@ esac
 /// The bodies of `GET` by path.
 pub(super) type Answers = BTreeMap<String, String>;
 
-/// How a command ended.
-pub(super) struct End {
-    code: Option<i32>,
-    pub(super) output: Vec<u8>,
-    errors: String,
-}
-
-impl End {
-    #[track_caller]
-    pub(super) fn assert(&self, code: i32, parts: &[&str]) {
-        let text = format!("{}{}", String::from_utf8_lossy(&self.output), self.errors);
-        assert_eq!(self.code, Some(code), "{text}");
-        for part in parts {
-            assert!(text.contains(part), "no `{part}` in: {text}");
-        }
-    }
-
-    #[track_caller]
-    pub(super) fn json(&self) -> Value {
-        self.assert(0, &[]);
-        serde_json::from_slice(&self.output).unwrap()
-    }
-}
-
 pub(super) fn golden() -> PathBuf {
     root().join("tests/tests/backup/format-1.backup")
 }
 
 /// Configuration files and no more.
-pub(super) fn empty_site(servers: usize, settings: &str) -> Cluster {
-    let mut options = Options::new(find_doyen(), servers);
-    options.extra = format!("spark.jobserver.max-jobs-per-context = 8\n{settings}");
-    Cluster::prepare(options).unwrap()
+pub(super) fn empty_site(servers: usize, settings: &str) -> Fixture {
+    Fixture::servers(servers)
+        .settings(format!(
+            "spark.jobserver.max-jobs-per-context = 8\n{settings}"
+        ))
+        .prepare()
 }
 
-pub(super) async fn start(site: &mut Cluster) {
-    let all: Vec<usize> = (0..site.len()).collect();
-    all.iter()
-        .for_each(|index| site.start_server(*index).unwrap());
-    site.wait_up(&all).await.unwrap();
-}
-
-/// `doyen VERB` with the configuration of a site.
-pub(super) fn command(site: &Cluster, verb: &str) -> Command {
-    let mut command = Command::new(find_doyen());
-    command.args([verb, "--config"]).arg(&site.server(0).config);
-    command
-}
-
-pub(super) async fn doyen(site: &Cluster, verb: &str, file: &Path, flags: &[&str]) -> End {
-    let mut command = command(site, verb);
+pub(super) async fn doyen(site: &Cluster, verb: &str, file: &Path, flags: &[&str]) -> Ended {
+    let mut command = site.doyen(verb);
     command.arg(file).args(flags);
     run(command).await
 }
 
-pub(super) async fn run(mut command: Command) -> End {
+pub(super) async fn run(command: Command) -> Ended {
+    output(command).await.into()
+}
+
+/// Through pipes, since a backup may go to standard output.
+pub(super) async fn output(mut command: Command) -> Output {
     let ended = tokio::task::spawn_blocking(move || command.output());
-    let output = tokio::time::timeout(SOON, ended)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
-    End {
-        code: output.status.code(),
-        output: output.stdout,
-        errors: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+    let output = tokio::time::timeout(SOON, ended).await;
+    output.unwrap().unwrap().unwrap()
 }
 
 pub(super) fn submission(context: &str, class: &str, more: Query<'_>) -> Call {

@@ -6,10 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use doyen_tests::api::{Api, encode, path};
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, stop_clean};
+use doyen_tests::fixtures::{Builder, CONTEXT, Fixture, SOON, cluster_with, stop_clean};
 use doyen_tests::http::{Call, Reply};
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
 use serde_json::{Value, json};
@@ -235,19 +233,18 @@ async fn receivers_that_misbehave_are_bounded_and_others_are_not_called() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn callbacks_survive_the_death_of_servers() {
-    survive(Options::new(find_doyen(), 2)).await;
+    survive(Fixture::servers(2)).await;
 }
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn so_they_do_on_postgres() {
     let postgres = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_postgres(&postgres.url(postgres.port));
-    survive(options).await;
+    let builder = Fixture::servers(2).postgres(&postgres.url(postgres.port));
+    survive(builder).await;
 }
 
-async fn survive(mut options: Options) {
+async fn survive(builder: Builder) {
     let is_up = Arc::new(AtomicBool::new(false));
     let works = Arc::clone(&is_up);
     let web = WebServer::start(None, move |request, _| match &*request.target {
@@ -256,9 +253,11 @@ async fn survive(mut options: Options) {
         _ => Response::Status(500),
     })
     .await;
-    options.extra += QUICK_RETRIES;
-    options.extra += "doyen.callbacks { timeout = 3s, max-attempts = 1000 }\n";
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = builder
+        .settings(QUICK_RETRIES)
+        .settings("doyen.callbacks { timeout = 3s, max-attempts = 1000 }\n")
+        .start()
+        .await;
     let api = cluster.api(0);
     prepare(&api).await;
     let mut jobs = vec![submit(&api, "ok", &web.url("/retrying")).await];

@@ -1,6 +1,6 @@
 //! What each command prints, and how it exits.
 
-use super::support::{User, url};
+use super::support::User;
 use doyen_tests::fixtures::{SOON, cluster, cluster_with, stop_clean};
 use doyen_tests::ports;
 use serde_json::json;
@@ -20,7 +20,7 @@ fn nobody() -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn binaries_and_contexts_are_created_listed_and_deleted() {
     let cluster = cluster_with(1, "akka.http.server.parsing.max-content-length = 1m").await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     let wheel = "my_jobs-1.0-py3-none-any.whl";
     user.write(wheel, b"PK\x03\x04 the rest");
     let uploaded = user.run(&format!("upload {wheel} --json")).await.json();
@@ -68,7 +68,7 @@ async fn binaries_and_contexts_are_created_listed_and_deleted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_configuration_and_a_callback_url_arrive_unchanged() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     let submit = "submit echo main --context work --wait";
     let text = "a \"b\" ${HOME} // c\nd = e \u{9b} ü";
@@ -123,7 +123,7 @@ async fn a_configuration_and_a_callback_url_arrive_unchanged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_used_key_is_no_new_submission() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     let submit = "submit echo fail --context work --idempotency-key k";
     let first = user.run(&format!("{submit} --wait")).await;
@@ -153,7 +153,7 @@ async fn a_used_key_is_no_new_submission() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_exit_code_says_how_a_job_has_ended() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     let keyed = "submit echo main --context work --set a=1 --idempotency-key k";
     let finished = user.run(keyed).await.ok().to_owned();

@@ -1,7 +1,8 @@
 //! Data files in both clients.
 
-use super::support::{Started, User, url};
+use super::support::User;
 use doyen_tests::api::encode;
+use doyen_tests::cli::Started;
 use doyen_tests::fixtures::{cluster, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
@@ -20,7 +21,7 @@ fn content() -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_files_are_uploaded_listed_downloaded_and_deleted() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.write("prices.bin", content());
     user.write("empty", "");
     let name = user.run("data upload prices.bin").await.ok().to_owned();
@@ -91,7 +92,7 @@ async fn a_download_that_is_cut_goes_on_at_another_server_or_leaves_no_file() {
     let stored = cluster.api(0).call(Call::post("/data/f", content())).await;
     let stored = stored.unwrap().json();
     let name = stored["result"]["filename"].as_str().unwrap();
-    let user = User::new(&[relay.clone(), url(&cluster, 0)]);
+    let user = User::new(&[relay.clone(), cluster.url(0)]);
     user.install_client(&python).await;
     let in_python = |arguments: &str, file: &str| {
         let mut command = user.command(&python);

@@ -1,20 +1,21 @@
 //! A server that fails in the middle of a command goes unnoticed, and nothing happens twice.
 
-use super::support::{Ended, Started, User, url};
+use super::support::User;
 use doyen_tests::api::Api;
+use doyen_tests::cli::{Ended, Started};
 use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{SOON, cluster, stop_clean};
+use doyen_tests::fixtures::{Fixture, SOON, cluster, stop_clean};
 use doyen_tests::needs::Need;
 use doyen_tests::services::proxy::{Proxy, Way};
 use doyen_tests::wait;
 use std::process::Command;
 
 /// Three servers, and a user who tries the singleton holder first.
-async fn holder_first() -> (Cluster, usize, User) {
+async fn holder_first() -> (Fixture, usize, User) {
     let cluster = cluster(3).await;
     let holder = cluster.holder().await.unwrap();
     let order = [vec![holder], cluster.others(holder)].concat();
-    let urls: Vec<String> = order.iter().map(|&index| url(&cluster, index)).collect();
+    let urls: Vec<String> = order.iter().map(|&index| cluster.url(index)).collect();
     let user = User::new(&urls);
     user.prepare().await;
     (cluster, holder, user)
@@ -74,11 +75,11 @@ struct Lossy {
 
 impl Lossy {
     async fn new(cluster: &Cluster) -> Self {
-        User::new(&[url(cluster, 0)]).prepare().await;
+        User::new(&[cluster.url(0)]).prepare().await;
         let proxy = Proxy::start(cluster.server(0).http_address())
             .await
             .unwrap();
-        let user = User::new(&[format!("http://{}", proxy.address()), url(cluster, 0)]);
+        let user = User::new(&[format!("http://{}", proxy.address()), cluster.url(0)]);
         let api = cluster.api(0);
         Self { api, proxy, user }
     }
@@ -131,7 +132,7 @@ async fn a_command_whose_response_is_lost_takes_effect_once() {
 
     let kill = format!("kill {job}");
     let rerun = format!("rerun {job}");
-    let stored = User::new(&[url(&cluster, 0)])
+    let stored = User::new(&[cluster.url(0)])
         .run("data upload echo.sh")
         .await;
     let delete_data = format!("data delete {}", stored.ok());
@@ -184,7 +185,7 @@ async fn a_python_call_whose_response_is_lost_takes_effect_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_waits_for_its_only_server_to_restart() {
     let mut cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     cluster.kill(0).await.unwrap();
     let upload = user.start("upload echo.sh --retry-for 2m");
     upload.until_it_says("retrying").await;

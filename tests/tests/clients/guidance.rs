@@ -1,14 +1,15 @@
 //! The command line takes what people type, and its messages name the cause.
 
-use super::support::{Started, User, url};
-use crate::access::support::{Server, TokenFile};
-use doyen_tests::fixtures::{cluster, stop_clean};
+use super::support::User;
+use crate::access::support::start_with_tokens;
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::{Fixture, cluster, stop_clean};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn following_shows_the_log_then_the_outcome_and_ctrl_c_leaves_the_job() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     let failed = user.run("submit echo fail --context work -f").await;
     failed.fails(3, "job fail\n");
@@ -63,7 +64,7 @@ async fn following_shows_the_log_then_the_outcome_and_ctrl_c_leaves_the_job() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_misspelt_name_gets_a_suggestion() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     user.write("app.py", "pass\n");
     for (line, reason) in [
@@ -95,7 +96,7 @@ async fn a_misspelt_name_gets_a_suggestion() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statuses_and_times_are_taken_as_people_type_them() {
     let cluster = cluster(1).await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     user.run("submit echo fail --context work -w")
         .await
@@ -142,24 +143,21 @@ async fn statuses_and_times_are_taken_as_people_type_them() {
 const OWN: [&str; 3] = ["binaries", "contexts", "jobs"];
 
 /// A server with logins, where Ann has the context `secret` and Bob the context `own`.
-struct Site {
-    tokens: TokenFile,
+struct TwoUsers {
     user: User,
     ann: String,
     bob: String,
-    _server: Server,
+    server: Fixture,
 }
 
-impl Site {
+impl TwoUsers {
     async fn start() -> Self {
-        let tokens = TokenFile::new();
-        let server = Server::start(&tokens.settings()).await;
+        let server = start_with_tokens("").await;
         let site = Self {
-            user: User::new(&[url(&server.cluster, 0)]),
-            ann: tokens.add("ann", &OWN),
-            bob: tokens.add("bob", &OWN),
-            tokens,
-            _server: server,
+            user: User::new(&[server.url(0)]),
+            ann: server.tokens().add("ann", &OWN),
+            bob: server.tokens().add("bob", &OWN),
+            server,
         };
         for (token, line) in [
             (&site.ann, "upload echo.sh"),
@@ -180,7 +178,7 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
-    let site = Site::start().await;
+    let site = TwoUsers::start().await;
     let ann = site.ann.clone();
     let bob = site.bob.clone();
     let run = |token: &str, line: &str| site.command(token, line).end();
@@ -228,11 +226,14 @@ async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_names_its_cause_and_nothing_that_is_hidden() {
-    let site = Site::start().await;
+    let site = TwoUsers::start().await;
     let ann = site.ann.clone();
     let bob = site.bob.clone();
     let run = |token: &str, line: &str| site.command(token, line).end();
-    let submitter = site.tokens.add("ann", &["jobs:start", "jobs:read"]);
+    let submitter = site
+        .server
+        .tokens()
+        .add("ann", &["jobs:start", "jobs:read"]);
     for (token, line) in [
         (&bob, "contexts show secrat"),
         (&submitter, "submit ecko m"),
@@ -252,7 +253,10 @@ async fn a_refusal_names_its_cause_and_nothing_that_is_hidden() {
     run(&ann, "data")
         .await
         .fails(77, "lacks the permission data:read");
-    let expired = site.tokens.add_until("ann", &OWN, "2020-01-01T00:00:00Z");
+    let expired = site
+        .server
+        .tokens()
+        .add_until("ann", &OWN, "2020-01-01T00:00:00Z");
     run(&expired, "jobs")
         .await
         .fails(77, "the token has expired (HTTP 401); get a new one");

@@ -1,12 +1,12 @@
 //! Livy's batches: by hand, and with Airflow's `LivyOperator` and the `livy` package behind a proxy.
 
-use super::support::{Started, User};
+use super::support::User;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options, ThrottledCluster};
-use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
+use doyen_tests::cli::Started;
+use doyen_tests::cluster::{Cluster, ThrottledCluster};
+use doyen_tests::fixtures::{Fixture, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::Fault;
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::nginx::Nginx;
@@ -41,7 +41,7 @@ sys.exit(code)
 "#;
 
 /// A user whose folder `jobs` is listed, and holds the script.
-async fn site(servers: usize) -> (Cluster, User) {
+async fn site(servers: usize) -> (Fixture, User) {
     let user = User::new(&[]);
     fs::create_dir(user.path("jobs")).unwrap();
     user.write("jobs/app.py", SCRIPT);
@@ -408,9 +408,8 @@ async fn flood(api: &Api, call: impl Fn(u32) -> Call, refusals: &Cell<u32>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn airflow_runs_its_batch_once_under_overload() {
     let user = User::new(&[]);
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(Need::Spark.python());
-    let site = ThrottledCluster::start(options, Protocol::Embedded, 150)
+    let builder = Fixture::servers(1).python(Need::Spark.python());
+    let site = ThrottledCluster::start(builder.into_options(), Protocol::Embedded, 150)
         .await
         .unwrap();
     let api = site.cluster.api(0);

@@ -5,8 +5,9 @@
 //! `LivySessionController` and `ExecuteSparkInteractive`.
 
 use super::livy_sessions::{QUICK, TABLE, data, has, printed, rows};
-use super::support::{Started, User, url};
+use super::support::User;
 use doyen_tests::api::Api;
+use doyen_tests::cli::Started;
 use doyen_tests::fixtures::{SOON, cluster_with, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::livy::{Session, expect};
@@ -180,7 +181,7 @@ async fn sparklyr_copies_aggregates_and_collects_a_frame() {
     let cluster = cluster_with(1, &format!("{QUICK}{EXACT}{folders}")).await;
     let user = User::new(&[]);
     let mut command = user.script(&rscript, "sparklyr_calls.R");
-    command.env("NO_PROXY", "*").arg(url(&cluster, 0));
+    command.env("NO_PROXY", "*").arg(cluster.url(0));
     command.arg(jars.join("sparklyr-3.5-2.12.jar"));
     Started::new(command).end().await.ok();
     assert_eq!(list(&cluster.api(0)).await["total"], 0);

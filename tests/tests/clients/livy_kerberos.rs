@@ -1,11 +1,10 @@
 //! sparkmagic with a Kerberos login, for which it requires mutual authentication.
 
 use super::livy_sessions::QUICK;
-use super::support::{Started, User};
-use crate::access::support::Server;
-use doyen_tests::cluster::Options;
+use super::support::User;
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::run;
 use doyen_tests::services::kerberos::{self, Kerberos};
 use doyen_tests::services::spark;
@@ -16,12 +15,12 @@ use std::time::Duration;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_notebook_logs_in_with_its_ticket() {
     let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_spark(&Need::Spark.python()).unwrap();
-    options.extra += &format!("{QUICK}doyen.access.users.alice = [jobs]\n");
-    kerberos.require_logins(&mut options).unwrap();
-    let server = Server::start_with(options).await;
-    let port = server.cluster.server(0).http_address().port();
+    let builder = Fixture::servers(1)
+        .spark(&Need::Spark.python())
+        .settings(format!("{QUICK}doyen.access.users.alice = [jobs]\n"));
+    let (builder, _) = kerberos.require_logins(builder).unwrap();
+    let server = builder.start_first().await;
+    let port = server.server(0).http_address().port();
 
     let keytab = kerberos.keytab("alice", Duration::from_secs(3600)).unwrap();
     let python = kerberos::python(&mut |_| ()).unwrap();

@@ -1,9 +1,9 @@
 //! What a session's cells find and return: Spark's values, in Livy's form.
 
 use super::livy_sessions::{QUICK, TABLE, data, has, printed, rows};
-use super::support::{Started, User};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::stop_clean;
+use super::support::User;
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::{Fixture, stop_clean};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
@@ -198,10 +198,12 @@ async fn request_with_files(user: &User, python: &Path) -> Value {
 async fn all_cells(python: &Path) {
     let user = User::new(&[]);
     let request = request_with_files(&user, python).await;
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(python.to_owned());
-    options.extra = format!("{QUICK}doyen.livy.local-folders = [{:?}]", user.path(""));
-    let cluster = Cluster::start(options).await.unwrap();
+    let settings = format!("{QUICK}doyen.livy.local-folders = [{:?}]", user.path(""));
+    let cluster = Fixture::servers(1)
+        .python(python)
+        .settings(settings)
+        .start()
+        .await;
     let api = cluster.api(0);
     let session = Session::create(&api, &request).await.unwrap();
     cells_and_tasks_have_the_same_files(&session).await;

@@ -1,8 +1,9 @@
 //! Livy's sessions: by hand, and with sparkmagic, the `livy` package and dbt.
 
 use super::livy_outputs;
-use super::support::{Started, User, url};
+use super::support::User;
 use doyen_tests::api::Api;
+use doyen_tests::cli::Started;
 use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::livy::{Session, expect};
@@ -309,7 +310,7 @@ async fn dbt_builds_a_seed_a_model_and_a_test() {
         user.write(name, text);
     }
     let output = json!({
-        "type": "fabricspark", "method": "livy", "livy_mode": "local", "livy_url": url(&cluster, 0),
+        "type": "fabricspark", "method": "livy", "livy_mode": "local", "livy_url": cluster.url(0),
         "schema": "shop", "lakehouse": "shop", "spark_config": {"name": "dbt"}, "threads": 2,
         "poll_wait": 1, "poll_statement_wait": 0.1,
     });

@@ -1,11 +1,10 @@
 //! Both clients speak TLS, client certificates, tokens and passwords.
 
-use super::support::{Started, User};
-use crate::access::support::TokenFile;
+use super::support::User;
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::{Fixture, TokenFile};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use std::path::Path;
 use std::process::Command;
 
@@ -13,12 +12,12 @@ const PASSWORD: &str = "pass:wörd";
 const PYTHON: &str = "import doyen_client; print(doyen_client.Client().contexts())";
 
 /// Starts a server with https. Its certificate's authority is `ca.crt` in the folder of `files`.
-fn start(files: &User, settings: &str) -> (Cluster, String) {
+fn start(files: &User, settings: &str) -> (Fixture, String) {
     let authority = Authority::new(Path::new(&files.path("")), "ca").unwrap();
     authority.issue("ann").unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = authority.issue("server").unwrap().https_settings() + settings;
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = Fixture::servers(1)
+        .settings(authority.issue("server").unwrap().https_settings() + settings)
+        .prepare();
     cluster.start_server(0).unwrap();
     let url = format!("https://{}", cluster.server(0).http_address());
     (cluster, url)

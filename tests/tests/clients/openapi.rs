@@ -1,6 +1,7 @@
 //! The OpenAPI document is valid, and a server does what it says.
 
-use super::support::{Started, User, here, url};
+use super::support::{User, here};
+use doyen_tests::cli::Started;
 use doyen_tests::fixtures::{SOON, cluster_with, executable};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
@@ -11,7 +12,7 @@ async fn schemathesis(arguments: &str) {
     let python = Need::Clients.python();
     let mut cluster = cluster_with(1, "spark.context-settings.doyen.engine = process").await;
     let api = cluster.api(0);
-    let url = url(&cluster, 0);
+    let url = cluster.url(0);
     let quick = executable("quick_job").unwrap();
     api.upload_executable("quick", quick).await.unwrap();
     let user = User::new(&[]);

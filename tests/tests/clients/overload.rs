@@ -1,7 +1,8 @@
 //! Clients, the console and the shipped proxy add no load to servers that answer `overloaded`.
 
-use super::support::{Started, User};
+use super::support::User;
 use doyen_tests::browser::Browser;
+use doyen_tests::cli::Started;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::{Call, Client};
 use doyen_tests::needs::Need;

@@ -1,8 +1,8 @@
 //! Doyen's Python client after `pip install`, and spark-jobserver's.
 
-use super::support::{Started, User, url};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{cluster_with, stop_clean};
+use super::support::User;
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::{Fixture, cluster_with, stop_clean};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -12,7 +12,7 @@ use doyen_tests::program::find_doyen;
 async fn every_call_of_the_client_works() {
     let python = Need::Clients.python();
     let cluster = cluster_with(1, "akka.http.server.parsing.max-content-length = 1m").await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.install_client(&python).await;
     let script = user.script(&python, "doyen_client_calls.py");
     Started::new(script).end().await.ok();
@@ -23,11 +23,10 @@ async fn every_call_of_the_client_works() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_client_runs_an_application() {
     let python = Need::Clients.python();
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(Need::Spark.python());
+    let builder = Fixture::servers(1).python(Need::Spark.python());
     JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
-    let mut cluster = Cluster::start(options).await.unwrap();
-    let user = User::new(&[url(&cluster, 0)]);
+    let mut cluster = builder.start().await;
+    let user = User::new(&[cluster.url(0)]);
     user.install_client(&python).await;
     let script = user.script(&python, "doyen_client_application.py");
     Started::new(script).end().await.ok();
@@ -40,7 +39,7 @@ async fn every_call_of_python_sjsclient_works() {
     let python = Need::Clients.python();
     // The client cannot choose the engine of an ad-hoc context.
     let cluster = cluster_with(1, "spark.context-settings.doyen.engine = process").await;
-    let user = User::new(&[url(&cluster, 0)]);
+    let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     let script = user.script(&python, "sjsclient_calls.py");
     Started::new(script).end().await.ok();

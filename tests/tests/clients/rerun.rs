@@ -1,6 +1,6 @@
 //! A job runs again exactly as it ran, or is refused with the reason.
 
-use crate::access::support::{Server, TokenFile};
+use crate::access::support::start_with_tokens;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{SOON, cluster, stop_clean};
 use doyen_tests::http::{Call, Reply};
@@ -100,9 +100,8 @@ async fn a_job_runs_again_with_its_version_and_context_or_not_at_all() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_ad_hoc_job_gets_the_same_settings_and_only_for_its_owner() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&tokens.settings()).await;
-    let [alice, admin] = ["alice", "admin"].map(|user| server.bearer(&tokens.add(user, &["*"])));
+    let server = start_with_tokens("").await;
+    let [alice, admin] = ["alice", "admin"].map(|user| server.user(user, &["*"]));
     upload(&alice, 1).await;
     let settings = json!({"doyen": {"engine": "process"}, "own": "kept"});
     let config = json!({"db": {"password": "hunter2"}, "spark": {"context-settings": settings}});

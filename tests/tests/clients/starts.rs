@@ -1,11 +1,11 @@
 //! The first context of a host, with a Spark and a Java that are shell scripts.
 
-use super::support::{Started, User, url};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, drivers, stop_clean};
+use super::support::User;
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::{Fixture, SOON, drivers, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
-use doyen_tests::program::{find_doyen, root};
+use doyen_tests::program::root;
 use doyen_tests::{applications, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -26,12 +26,12 @@ while [ -d "$JAVA_HOME" ] && [ ! -s "$JAVA_HOME/end" ]; do sleep 0.1; done
 end=$(cat "$JAVA_HOME/end"); rm "$JAVA_HOME/end"; eval "$end"
 "#;
 
-struct Site {
-    cluster: Cluster,
+struct ScriptedSpark {
+    cluster: Fixture,
     home: TempDir,
 }
 
-impl Site {
+impl ScriptedSpark {
     async fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
         for (name, text) in [
@@ -48,14 +48,16 @@ impl Site {
         }
         let path = home.path().display();
         let seconds = INIT_TIMEOUT.as_secs();
-        let mut options = Options::new(find_doyen(), 1);
-        let variables = ["SPARK_HOME", "JAVA_HOME"].map(|name| (name.to_owned(), path.to_string()));
-        options.environment.extend(variables);
-        options.extra += &format!(
+        let settings = format!(
             "spark.context-settings {{ context-init-timeout = {seconds}s\n\
              doyen.engine = spark, doyen.jvm-dir = \"{path}/jvm\" }}\n"
         );
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = Fixture::servers(1)
+            .env("SPARK_HOME", home.path())
+            .env("JAVA_HOME", home.path())
+            .settings(settings)
+            .start()
+            .await;
         Self { cluster, home }
     }
 
@@ -83,7 +85,7 @@ impl Site {
 /// Queries, statements and Spark Connect need a context that runs, so they start none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_request_that_starts_a_context_gets_its_first_failure() {
-    let site = Site::start().await;
+    let site = ScriptedSpark::start().await;
     let api = site.cluster.api(0);
     api.upload_executable("any", "#!/bin/sh\n").await.unwrap();
     let file = applications::upload(&api, "a.py", "pass").await.unwrap();
@@ -129,8 +131,8 @@ async fn every_request_that_starts_a_context_gets_its_first_failure() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compilation_is_shown_outlives_its_context_and_is_not_timed() {
     let outlives = async |is_killed: bool| {
-        let site = Site::start().await;
-        let user = User::new(&[url(&site.cluster, 0)]);
+        let site = ScriptedSpark::start().await;
+        let user = User::new(&[site.cluster.url(0)]);
         let first = user.start("contexts create first");
         first.until_it_says(COMPILING).await;
         let begun = async || (site.compilations() == 1).then_some(()).ok_or("not yet");

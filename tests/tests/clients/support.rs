@@ -1,12 +1,7 @@
 //! Runs clients as their users do.
 
-use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::SOON;
+use doyen_tests::cli::{Ended, Started};
 use doyen_tests::program::{find_doyen, root};
-use doyen_tests::running::Running;
-use doyen_tests::wait;
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
@@ -17,78 +12,6 @@ pub(super) const ECHO: &str = "#!/bin/sh\necho \"job $1\"\n\
 /// Counts its runs in `$1.runs`, and waits until the file `$1` exists.
 pub(super) const GATED: &str = "#!/bin/sh\necho run >> \"$1.runs\"\necho before\n\
     while [ ! -e \"$1\" ]; do sleep 0.1; done\necho after\necho '\"passed\"' >&3\n";
-
-/// A program that has ended.
-#[derive(Debug)]
-pub(super) struct Ended {
-    pub(super) code: Option<i32>,
-    pub(super) stdout: String,
-    pub(super) stderr: String,
-}
-
-impl Ended {
-    /// Its standard output, if it has succeeded.
-    #[track_caller]
-    pub(super) fn ok(&self) -> &str {
-        assert_eq!(self.code, Some(0), "{}\n{}", self.stdout, self.stderr);
-        self.stdout.trim_end()
-    }
-
-    #[track_caller]
-    pub(super) fn json(&self) -> Value {
-        serde_json::from_str(self.ok()).unwrap()
-    }
-
-    #[track_caller]
-    pub(super) fn fails(&self, code: i32, reason: &str) {
-        assert_eq!(self.code, Some(code), "{self:?}");
-        assert!(self.stderr.contains(reason), "no `{reason}` in {self:?}");
-    }
-}
-
-/// A program in the background.
-pub(super) struct Started {
-    running: Running,
-    _output: TempDir,
-}
-
-impl Started {
-    pub(super) fn new(command: Command) -> Self {
-        let output = tempfile::tempdir().unwrap();
-        Self {
-            running: Running::start(command, output.path(), "client").unwrap(),
-            _output: output,
-        }
-    }
-
-    /// Waits until it has written this text; returns all that it has written.
-    pub(super) async fn until_it_says(&self, text: &str) -> String {
-        let said = wait::until(text, SOON, async || {
-            let said = self.running.stdout() + &self.running.stderr();
-            if said.contains(text) {
-                Ok(said)
-            } else {
-                Err(said)
-            }
-        });
-        said.await.unwrap()
-    }
-
-    /// Presses Ctrl-C.
-    pub(super) fn interrupt(&self) {
-        let pid = Pid::from_raw(self.running.pid().try_into().unwrap());
-        kill_process(pid.unwrap(), Signal::INT).unwrap();
-    }
-
-    pub(super) async fn end(mut self) -> Ended {
-        let status = self.running.wait(SOON * 7).await.unwrap();
-        Ended {
-            code: status.code(),
-            stdout: self.running.stdout(),
-            stderr: self.running.stderr(),
-        }
-    }
-}
 
 /// A user with a working directory, and with these servers in `DOYEN_URL`.
 pub(super) struct User {
@@ -174,8 +97,4 @@ impl User {
 
 pub(super) fn here() -> PathBuf {
     root().join("tests/tests/clients")
-}
-
-pub(super) fn url(cluster: &Cluster, index: usize) -> String {
-    format!("http://{}", cluster.server(index).http_address())
 }

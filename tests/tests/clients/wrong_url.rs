@@ -1,6 +1,6 @@
 //! A `--url` that does not lead to the REST API gets one line that says so.
 
-use super::support::{User, url};
+use super::support::User;
 use doyen_tests::fixtures::{cluster_with, stop_clean};
 use doyen_tests::ports;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
@@ -64,7 +64,7 @@ async fn a_url_of_anything_but_the_rest_api_gets_one_clear_line() {
     let connect = ports[1];
     let settings = format!("doyen.spark-ui.port = {ui}\ndoyen.connect.port = {connect}");
     let cluster = cluster_with(1, &settings).await;
-    let rest = url(&cluster, 0);
+    let rest = cluster.url(0);
     let members = cluster.server(0).address();
     let html = "Content-Type: text/html";
     let json = "Content-Type: application/json";

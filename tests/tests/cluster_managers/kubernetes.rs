@@ -6,7 +6,7 @@ use super::{
     SECRET, SPARK_SOON, assert_refused, begin_creation, lose_next_answer, options, wait_for_report,
 };
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::needs::Need;
 use doyen_tests::program::root;
 use doyen_tests::running::{Fault, send};
@@ -22,14 +22,14 @@ const PAGE: &str = "docs/src/operations/cluster-mode.md";
 const NAMESPACE: &str = "/api/v1/namespaces/spark";
 const IMAGE: (&str, &str) = ("spark.kubernetes.container.image", "spark:3.5.6");
 
-struct Site {
+struct OnKubernetes {
     api: Api,
-    server: Cluster,
+    server: Fixture,
     kubernetes: Kubernetes,
     folder: TempDir,
 }
 
-impl Site {
+impl OnKubernetes {
     async fn start() -> Self {
         let python = Need::Spark.python();
         let folder = tempfile::Builder::new().prefix("doyen-k8s-").tempdir();
@@ -41,8 +41,8 @@ impl Site {
             kubernetes.ca_file(),
             kubernetes.token_file(USER),
         );
-        let options = options(&python, folder.path(), &kubernetes.master(), &settings);
-        let server = Cluster::start(options).await.unwrap();
+        let builder = options(&python, folder.path(), &kubernetes.master(), &settings);
+        let server = builder.start().await;
         let site = Self {
             api: server.api(0),
             server,
@@ -179,7 +179,7 @@ fn path_of(pod: &Value) -> String {
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drivers_pod_is_created_once_followed_and_deleted() {
-    let site = Site::start().await;
+    let site = OnKubernetes::start().await;
     let api = &site.api;
     site.refuse_bad_settings().await;
     let pod = site.create_pod_with_a_lost_answer().await;
@@ -208,7 +208,7 @@ async fn a_drivers_pod_is_created_once_followed_and_deleted() {
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_that_outlives_its_driver_is_deleted() {
-    let site = Site::start().await;
+    let site = OnKubernetes::start().await;
     site.grant_the_books_role().await;
     begin_creation(&site.api, "proxied", &[IMAGE]);
     wait_for_report(&site.api, "proxied", &["a node for its pod"]).await;
@@ -225,7 +225,7 @@ async fn a_pod_that_outlives_its_driver_is_deleted() {
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_waits_for_the_kubelet_to_end_the_old_executors() {
-    let site = Site::start().await;
+    let site = OnKubernetes::start().await;
     let api = &site.api;
     let ca = site.kubernetes.ca_file().display().to_string();
     let token = site.kubernetes.token_file(ADMIN).display().to_string();

@@ -7,8 +7,7 @@ use super::{
     SECRET, SPARK_SOON, assert_refused, begin_creation, lose_next_answer, options, wait_for_report,
 };
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{create_spark_context, example_wheel};
+use doyen_tests::fixtures::{Builder, Fixture, create_spark_context, example_wheel};
 use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -31,26 +30,27 @@ class Variable(SparkJob):
         return [os.environ.get('DB_PASSWORD'), 'CONTAINER_ID' in os.environ, 'NM_HOST' in os.environ]
 ";
 
-struct Site {
+struct OnYarn {
     api: Api,
-    server: Cluster,
+    server: Fixture,
     yarn: Yarn,
     folder: TempDir,
 }
 
-impl Site {
+impl OnYarn {
     async fn start() -> Self {
         Self::start_with(&yarn::Options::default(), &[]).await
     }
 
     /// `variables` are further ones of the server.
     async fn start_with(cluster: &yarn::Options, variables: &[(&str, String)]) -> Self {
-        let variables = variables.iter().cloned();
-        let variables = variables.map(|(name, value)| (name.to_owned(), value));
-        Self::start_adapted(cluster, |options| options.environment.extend(variables)).await
+        Self::start_adapted(cluster, |builder| builder.envs(variables.iter().cloned())).await
     }
 
-    async fn start_adapted(cluster: &yarn::Options, adapt: impl FnOnce(&mut Options)) -> Self {
+    async fn start_adapted(
+        cluster: &yarn::Options,
+        adapt: impl FnOnce(Builder) -> Builder,
+    ) -> Self {
         let python = Need::Spark.python();
         let job_api = JobApi::install(find_doyen(), &python).unwrap();
         let folder = tempfile::Builder::new().prefix("doyen-yarn-").tempdir();
@@ -69,15 +69,13 @@ impl Site {
             folder.path().display(),
             SPARK_SOON.as_secs(),
         );
-        let mut options = options(&python, folder.path(), "yarn", &settings);
-        let conf = yarn.config_dir().display().to_string();
-        options.environment.push(("YARN_CONF_DIR".to_owned(), conf));
+        let builder = options(&python, folder.path(), "yarn", &settings)
+            .env("YARN_CONF_DIR", yarn.config_dir());
         // Whoever runs the ResourceManager is its administrator.
-        let user = ("HADOOP_USER_NAME".to_owned(), "doyen".to_owned());
-        options.environment.push(user);
-        options.extra += "\ndoyen.job-environment = [CONTAINER_ID]\n";
-        adapt(&mut options);
-        let server = Cluster::start(options).await.unwrap();
+        let builder = builder
+            .env("HADOOP_USER_NAME", "doyen")
+            .settings("\ndoyen.job-environment = [CONTAINER_ID]\n");
+        let server = adapt(builder).start().await;
         let api = server.api(0);
         let jar = job_api.jar(SCALA_EXAMPLES).unwrap();
         api.upload_jar("jar", jar).await.unwrap();
@@ -140,7 +138,7 @@ impl Site {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_in_client_mode_kills_the_old_application_first() {
-    let site = Site::start().await;
+    let site = OnYarn::start().await;
     let settings = [
         ("spark.submit.deployMode", "client"),
         ("doyen.restart.policy", "on-failure"),
@@ -176,7 +174,7 @@ async fn a_restart_in_client_mode_kills_the_old_application_first() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was_killed() {
-    let site = Site::start().await;
+    let site = OnYarn::start().await;
     let flag = lose_next_answer(site.folder.path());
     let settings = [SECRET, ("spark.yarn.appMasterEnv.DB_PASSWORD", SECRET.1)];
     let created = create_spark_context(&site.api, "words", &settings, SPARK_SOON);
@@ -216,7 +214,7 @@ async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgotten() {
-    let site = Site::start().await;
+    let site = OnYarn::start().await;
     let api = &site.api;
     let name = "supervised";
     let queue = [("spark.yarn.queue", "nowhere")];
@@ -260,7 +258,7 @@ async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgo
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_application_runs_once_in_the_application_master() {
-    let site = Site::start().await;
+    let site = OnYarn::start().await;
     let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let jar = applications::upload_jar(&site.api, &job_api).await.unwrap();
     let ended = applications::check_class(&site.api, &jar, None).await;

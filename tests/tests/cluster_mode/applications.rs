@@ -1,6 +1,6 @@
 //! Applications in the JVM that a worker has started.
 
-use super::support::{SOON, Site};
+use super::support::{OnStandalone, SOON};
 use crate::applications::output::Shell;
 use doyen_tests::application_control::{
     check_class_stop, check_script_stop, check_supervision, logged,
@@ -18,7 +18,7 @@ use std::path::Path;
 
 async fn applications_run(python: &Path) {
     let job_api = JobApi::install(find_doyen(), python).unwrap();
-    let site = Site::start(python, 1, "").await;
+    let site = OnStandalone::start(python, 1, "").await;
     let api = site.api();
     let jar = upload_jar(&api, &job_api).await.unwrap();
     let ended = check_class(&api, &jar, None).await.unwrap();
@@ -68,7 +68,7 @@ async fn an_application_starts_spark_4_on_a_worker() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standard_output_is_exact_on_a_worker() {
     let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = OnStandalone::start(&Need::Spark.python(), 1, "").await;
     let shell = Shell::of(&site.cluster, &[site.server]);
     shell.exports_are_exact(&job_api, "", 120_000).await;
     site.no_driver_is_left().await;
@@ -78,7 +78,7 @@ async fn standard_output_is_exact_on_a_worker() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_script_on_a_worker_is_told_of_losses() {
-    let site = Site::start(&Need::Spark.python(), 1, "").await;
+    let site = OnStandalone::start(&Need::Spark.python(), 1, "").await;
     let api = site.api();
     check_left_files(&api, None).await.unwrap();
     check_remaining_threads(&api, None, None).await.unwrap();
@@ -91,7 +91,7 @@ async fn a_script_on_a_worker_is_told_of_losses() {
 async fn variables_grace_and_supervision_work_on_a_worker() {
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
-    let site = Site::start(&python, 1, "").await;
+    let site = OnStandalone::start(&python, 1, "").await;
     let api = site.api();
     check_script_stop(&api, None, Some(&python)).await.unwrap();
     check_class_stop(&api, &job_api).await.unwrap();

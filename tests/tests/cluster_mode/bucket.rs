@@ -1,8 +1,7 @@
 //! How a driver on a worker reaches binaries in S3: with its own role or files, and by a proxy.
 
 use super::stub::Stub;
-use super::support::{PYTHON_COUNT, Site, has, options, reports};
-use doyen_tests::cluster::Cluster;
+use super::support::{OnStandalone, PYTHON_COUNT, has, options, reports};
 use doyen_tests::fixtures::example_wheel;
 use doyen_tests::hosts::Host;
 use doyen_tests::leftovers;
@@ -16,22 +15,27 @@ use std::path::Path;
 
 type Variables = Vec<(String, String)>;
 
-async fn site(python: &Path, extra: &str, of_server: Variables, of_worker: &Variables) -> Site {
+async fn site(
+    python: &Path,
+    extra: &str,
+    of_server: Variables,
+    of_worker: &Variables,
+) -> OnStandalone {
     let folder = tempfile::tempdir().unwrap();
     let host = Host::local();
     let spark = Standalone::start_with(python, &host, folder.path(), of_worker).await;
     let spark = spark.unwrap();
-    let mut options = options(
+    let builder = options(
         python,
         1,
         spark.address(),
         spark.master.ports,
         folder.path(),
-    );
-    options.extra.push_str(extra);
-    options.environment.extend(of_server);
-    let site = Site {
-        cluster: Cluster::start(options).await.unwrap(),
+    )
+    .settings(extra)
+    .envs(of_server);
+    let site = OnStandalone {
+        cluster: builder.start().await,
         spark,
         folder,
         server: 0,

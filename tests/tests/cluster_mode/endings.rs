@@ -1,8 +1,8 @@
 //! JVM and driver end with each other, and the cluster manager proves it (rules M2 and M3).
 
-use super::support::{PYTHON_COUNT, Site, drivers, has, reports, zookeeper};
+use super::support::{OnStandalone, PYTHON_COUNT, drivers, has, reports};
 use doyen_tests::certificates::Authority;
-use doyen_tests::fixtures::example_wheel;
+use doyen_tests::fixtures::{example_wheel, start_zookeeper};
 use doyen_tests::jvm::{EXAMPLES, JobApi};
 use doyen_tests::needs::Need;
 use doyen_tests::procfs;
@@ -22,8 +22,8 @@ fn on_zookeeper(servers: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whichever_process_is_killed_the_others_end_and_the_context_says_why() {
     let python = Need::Spark.python();
-    let zookeeper = zookeeper().await;
-    let site = Site::start(&python, 1, &on_zookeeper(&zookeeper.connection_string())).await;
+    let zookeeper = start_zookeeper().await;
+    let site = OnStandalone::start(&python, 1, &on_zookeeper(&zookeeper.connection_string())).await;
     let api = site.api();
 
     site.create("driver", &[]).await;
@@ -72,10 +72,10 @@ async fn restarts(python: &Path) {
         .unwrap()
         .jar(EXAMPLES)
         .unwrap();
-    let zookeeper = zookeeper().await;
+    let zookeeper = start_zookeeper().await;
     let certificates = tempfile::tempdir().unwrap();
     let extra = on_zookeeper(&zookeeper.connection_string());
-    let site = Site::start(
+    let site = OnStandalone::start(
         python,
         1,
         &(extra + &with_certificates(certificates.path())),

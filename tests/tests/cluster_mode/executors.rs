@@ -1,6 +1,6 @@
 //! An attempt includes its executors, in both deploy modes (rule E14).
 
-use super::support::{SOON, Site, has, reports};
+use super::support::{OnStandalone, SOON, has, reports};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
 use doyen_tests::running::{Fault, send};
@@ -41,7 +41,7 @@ class Writes(SparkJob):
         context.sparkContext.parallelize([0], 1).foreach(task)
 "#;
 
-fn jvm(site: &Site) -> u32 {
+fn jvm(site: &OnStandalone) -> u32 {
     let mut found = leftovers::of_folder(site.cluster.path());
     found.extend(leftovers::of_folder(site.folder.path()));
     let is_jvm = |command: &str| {
@@ -52,7 +52,7 @@ fn jvm(site: &Site) -> u32 {
 
 /// Pauses the JVM, the driver and its keeper. A server on this host can still kill them, which a
 /// lost host would not notice; so the JVM's connections stay open as long as the result lives.
-fn silence_the_drivers_host(site: &Site) -> Vec<TcpStream> {
+fn silence_the_drivers_host(site: &OnStandalone) -> Vec<TcpStream> {
     let jvm = jvm(site);
     let mut paused = vec![jvm];
     for folder in [site.cluster.path(), site.folder.path()] {
@@ -77,13 +77,13 @@ async fn written(file: &Path, line: &str) -> String {
     found.await.unwrap()
 }
 
-async fn warnings(site: &Site) -> Value {
+async fn warnings(site: &OnStandalone) -> Value {
     let config = site.api().get(format!("/contexts/{CONTEXT}/config")).await;
     config.unwrap().expect(&[200]).unwrap().json()["warnings"].take()
 }
 
 async fn executors_end_with_their_attempt(python: &Path, mode: &str) {
-    let site = Site::start(python, 1, "").await;
+    let site = OnStandalone::start(python, 1, "").await;
     let api = site.api();
     let package = tempfile::tempdir().unwrap();
     fs::write(package.path().join("writes.py"), JOB).unwrap();
@@ -141,7 +141,7 @@ async fn no_task_of_a_silent_driver_outlives_its_attempt_in_cluster_mode() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_without_a_confirmation_goes_on_and_says_so() {
     let python = Need::Spark.python();
-    let site = Site::start(&python, 1, "").await;
+    let site = OnStandalone::start(&python, 1, "").await;
     let api = site.api();
     let nobody = Proxy::start(site.spark.master.rest_address()).await;
     let nobody = nobody.unwrap();

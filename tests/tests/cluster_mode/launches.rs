@@ -1,11 +1,10 @@
 //! Launches that wait, fail or lose their answer leave no application (rules M1 and M4).
 
 use super::support::{
-    PYTHON_COUNT, SOON, Site, counts_words, drivers, has, options, reports, zookeeper,
+    OnStandalone, PYTHON_COUNT, SOON, counts_words, drivers, has, options, reports,
 };
 use doyen_tests::api::{Api, Query};
-use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{create_spark_context, example_wheel, stop_clean};
+use doyen_tests::fixtures::{create_spark_context, example_wheel, start_zookeeper, stop_clean};
 use doyen_tests::hosts::{Host, Network};
 use doyen_tests::needs::Need;
 use doyen_tests::running::Fault;
@@ -29,7 +28,7 @@ async fn fails(api: &Api, name: &str, settings: Query<'_>, words: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
     let python = Need::Spark.python();
-    let site = Site::start(&python, 1, IMPATIENT).await;
+    let site = OnStandalone::start(&python, 1, IMPATIENT).await;
     let options = "spark.driver.extraJavaOptions";
     for (name, setting, words) in [
         ("local", ("spark.master", "local[1]"), "has no cluster mode"),
@@ -74,7 +73,7 @@ async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
 async fn a_launch_that_times_out_says_what_it_waited_for() {
     let python = Need::Spark.python();
     let extra = "spark.context-settings.forked-jvm-init-timeout = 20s\n";
-    let site = Site::start(&python, 1, extra).await;
+    let site = OnStandalone::start(&python, 1, extra).await;
     let api = site.api();
     let nobody = Proxy::start(site.spark.master.rest_address())
         .await
@@ -101,7 +100,7 @@ async fn a_launch_that_times_out_says_what_it_waited_for() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
     let python = Need::Spark.python();
-    let mut site = Site::start(&python, 2, IMPATIENT).await;
+    let mut site = OnStandalone::start(&python, 2, IMPATIENT).await;
     let proxy = Proxy::start(site.spark.master.rest_address())
         .await
         .unwrap();
@@ -146,7 +145,7 @@ async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
 async fn contexts_run_and_start_while_the_active_master_is_replaced() {
     let python = Need::Spark.python();
     let folder = tempfile::tempdir().unwrap();
-    let zookeeper = zookeeper().await;
+    let zookeeper = start_zookeeper().await;
     let host = Host::local();
     let ports = Ports::free().unwrap();
     let servers = zookeeper.connection_string();
@@ -162,9 +161,8 @@ async fn contexts_run_and_start_while_the_active_master_is_replaced() {
     let _worker = Worker::start(&python, &host, folder.path(), &url, 4)
         .await
         .unwrap();
-    let mut options = options(&python, 1, &url, ports, folder.path());
-    options.extra.push_str(IMPATIENT);
-    let cluster = Cluster::start(options).await.unwrap();
+    let builder = options(&python, 1, &url, ports, folder.path()).settings(IMPATIENT);
+    let cluster = builder.start().await;
     let api = cluster.api(0);
     api.upload_wheel("wheel", example_wheel().unwrap())
         .await
@@ -212,9 +210,8 @@ async fn the_embedded_store_is_refused_for_workers_on_other_hosts() {
     let _worker = Worker::start(&python, there, folder.path(), &url, 2)
         .await
         .unwrap();
-    let mut options = options(&python, 1, &url, ports, folder.path());
-    options.hosts = vec![here.clone()];
-    let cluster = Cluster::start(options).await.unwrap();
+    let builder = options(&python, 1, &url, ports, folder.path()).hosts(vec![here.clone()]);
+    let cluster = builder.start().await;
     let api = cluster.api(0);
     let remote = format!("spark://{}:{}", there.address(), ports.rpc);
     fails(

@@ -16,13 +16,13 @@ use doyen_tests::http::Client;
 use doyen_tests::needs::Need;
 use doyen_tests::{leftovers, ports, procfs};
 use serde_json::{Value, json};
-use support::{PYTHON_COUNT, Site, has};
+use support::{OnStandalone, PYTHON_COUNT, has};
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
     let python = Need::Spark.python();
-    let site = Site::start(&python, 1, "").await;
+    let site = OnStandalone::start(&python, 1, "").await;
     let api = site.api();
     api.upload_wheel("wheel", example_wheel().unwrap())
         .await
@@ -72,7 +72,7 @@ async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
 async fn the_spark_ui_is_reached_through_the_server() {
     let port = ports::free(1).unwrap()[0];
     let settings = format!("doyen.spark-ui.port = {port}");
-    let site = Site::start(&Need::Spark.python(), 1, &settings).await;
+    let site = OnStandalone::start(&Need::Spark.python(), 1, &settings).await;
     site.create("placed", &[]).await;
     let context = site.context("placed").await;
     let path = format!(

@@ -1,6 +1,6 @@
 //! A session of Livy's API whose driver and executor run on a worker.
 
-use super::support::{Site, has};
+use super::support::{OnStandalone, has};
 use doyen_tests::jvm::{JobApi, SCALA_EXAMPLES};
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
@@ -14,7 +14,7 @@ async fn statements_and_their_files_reach_the_worker() {
     let jar = JobApi::install(find_doyen(), &python)
         .unwrap()
         .jar(SCALA_EXAMPLES);
-    let site = Site::start(&python, 1, "").await;
+    let site = OnStandalone::start(&python, 1, "").await;
     let api = site.api();
     api.upload_jar("examples", jar.unwrap()).await.unwrap();
     let helper = b"#!/usr/bin/env python3\ndef add(n): return n + 40".as_slice();

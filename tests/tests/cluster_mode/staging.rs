@@ -1,7 +1,7 @@
 //! A worker runs nothing that was altered between it and the staging port (rule M5).
 
 use super::stub::Stub;
-use super::support::{PYTHON_COUNT, SOON, Site, has, reports};
+use super::support::{OnStandalone, PYTHON_COUNT, SOON, has, reports};
 use doyen_tests::fixtures::example_wheel;
 use doyen_tests::http::{Call, Client};
 use doyen_tests::jvm::JobApi;
@@ -26,7 +26,7 @@ async fn forward(server: SocketAddr, call: Call) -> (u16, Vec<u8>) {
 }
 
 impl Detour {
-    async fn start(site: &Site, port: u16) -> Self {
+    async fn start(site: &OnStandalone, port: u16) -> Self {
         let server = SocketAddr::from(([127, 0, 0, 1], port));
         let altered: Arc<Mutex<&'static [&'static str]>> = Arc::default();
         let names = Arc::clone(&altered);
@@ -55,7 +55,12 @@ impl Detour {
     }
 
     /// Creates a context while these files are altered; returns the state that it reaches.
-    async fn create(&self, site: &Site, name: &str, altered: &'static [&'static str]) -> String {
+    async fn create(
+        &self,
+        site: &OnStandalone,
+        name: &str,
+        altered: &'static [&'static str],
+    ) -> String {
         *self.altered.lock().unwrap() = altered;
         let api = site.api();
         let port = self.rest.address.port().to_string();
@@ -68,12 +73,12 @@ impl Detour {
 }
 
 /// With the job API, whose libraries a worker fetches.
-async fn site(extra: &str) -> (Site, Detour) {
+async fn site(extra: &str) -> (OnStandalone, Detour) {
     let python = Need::Spark.python();
     JobApi::install(find_doyen(), &python).unwrap();
     let port = ports::free(1).unwrap()[0];
     let extra = format!("doyen.cluster-mode.staging-port = {port}\n{extra}\n");
-    let site = Site::start(&python, 1, &extra).await;
+    let site = OnStandalone::start(&python, 1, &extra).await;
     let detour = Detour::start(&site, port).await;
     (site, detour)
 }

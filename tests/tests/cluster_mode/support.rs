@@ -1,12 +1,9 @@
 //! Servers in cluster mode with a standalone master and its worker.
 
 use doyen_tests::api::{Api, Query};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{create_spark_context, stop_clean};
+use doyen_tests::fixtures::{Builder, Fixture, create_spark_context, stop_clean};
 use doyen_tests::hosts::Host;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::spark::{Master, Ports, Standalone};
-use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::{leftovers, procfs, wait};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -18,8 +15,8 @@ use tempfile::TempDir;
 pub(super) const SOON: Duration = Duration::from_secs(240);
 pub(super) const PYTHON_COUNT: &str = "example_jobs.word_count.WordCountSparkSessionJob";
 
-pub(super) struct Site {
-    pub(super) cluster: Cluster,
+pub(super) struct OnStandalone {
+    pub(super) cluster: Fixture,
     pub(super) spark: Standalone,
     /// The worker's.
     pub(super) folder: TempDir,
@@ -34,14 +31,6 @@ pub(super) struct Processes {
     pub(super) driver: u32,
 }
 
-pub(super) async fn zookeeper() -> ZooKeeper {
-    let options = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    ZooKeeper::start(options, &mut |_| ()).await.unwrap()
-}
-
 /// Servers whose contexts run on these masters, with their files in `folder`.
 pub(crate) fn options(
     python: &Path,
@@ -49,11 +38,9 @@ pub(crate) fn options(
     url: &str,
     ports: Ports,
     folder: &Path,
-) -> Options {
-    let mut options = Options::new(find_doyen(), servers);
-    options.python = Some(python.to_owned());
+) -> Builder {
     let quick = "\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"";
-    options.extra = format!(
+    Fixture::servers(servers).python(python).settings(format!(
         "spark {{ master = \"{url}\", submit.deployMode = cluster }}\n{}\
          doyen.cluster-mode.work-dir = {folder:?}\n\
          spark.context-settings {{\n  forked-jvm-init-timeout = {soon}s\n  \
@@ -62,21 +49,19 @@ pub(crate) fn options(
          spark.driver.extraJavaOptions = {quick}\n  spark.executor.extraJavaOptions = {quick}\n}}\n",
         ports.settings(),
         soon = SOON.as_secs()
-    );
-    options
+    ))
 }
 
-impl Site {
+impl OnStandalone {
     pub(super) async fn start(python: &Path, servers: usize, extra: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let spark = Standalone::start(python, &Host::local(), folder.path()).await;
         let spark = spark.unwrap();
         let url = spark.address();
         let ports = spark.master.ports;
-        let mut options = options(python, servers, url, ports, folder.path());
-        options.extra.push_str(extra);
+        let builder = options(python, servers, url, ports, folder.path()).settings(extra);
         Self {
-            cluster: Cluster::start(options).await.unwrap(),
+            cluster: builder.start().await,
             spark,
             folder,
             server: 0,

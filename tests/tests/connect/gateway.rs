@@ -3,11 +3,9 @@
 use super::grpc::{Answer, Channel, framed, request, unfinished, whole};
 use super::mock::{self, Service};
 use super::{cluster_tls, logged_port, metric, start_servers};
-use crate::access::support::TokenFile;
 use doyen_tests::api::{Api, Query};
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{SOON, create_spark_context, stop_clean};
+use doyen_tests::fixtures::{Fixture, SOON, create_spark_context, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::{ports, wait};
@@ -26,43 +24,40 @@ use tokio::time::{sleep, timeout};
 /// Requests are held for 5 s, and silent clients are given 6 s.
 const SHORT_TIMES: &str = "akka.http.server { request-timeout = 5s, idle-timeout = 6s }\n";
 
-struct Site {
-    cluster: Cluster,
+struct MockedGateway {
+    cluster: Fixture,
     gateway: SocketAddr,
     service: Arc<Service>,
     port: String,
-    tokens: TokenFile,
     folder: TempDir,
 }
 
-impl Site {
+impl MockedGateway {
     /// One server with logins and the cluster's TLS.
     async fn start(extra: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let tokens = TokenFile::new();
-        let mut options = mock::options(folder.path(), 1);
+
         let tls = cluster_tls(&Authority::new(folder.path(), "ca").unwrap());
-        options.extra += &[&tokens.settings(), &tls, extra].concat();
-        options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
-        let (cluster, gateways) = start_servers(options).await;
+        let builder = mock::options(folder.path(), 1).login("admin");
+        let (cluster, gateways) = start_servers(builder.settings(tls).settings(extra)).await;
         let (service, port) = Service::start().await;
         Self {
             gateway: gateways[0],
             cluster,
             service,
             port,
-            tokens,
             folder,
         }
     }
 
     fn user(&self, name: &str) -> String {
-        self.tokens.add(name, &["contexts", "spark-connect"])
+        self.cluster
+            .tokens()
+            .add(name, &["contexts", "spark-connect"])
     }
 
     fn api(&self, token: &str) -> Api {
-        let client = self.cluster.api(0).client().clone();
-        Api::new(client.authorized(&format!("Bearer {token}")))
+        self.cluster.bearer(token)
     }
 
     /// A context whose service is the mock.
@@ -81,9 +76,7 @@ impl Site {
 
     /// User, method, status and outcome of the audit log's lines about Spark Connect.
     fn audited(&self) -> Value {
-        let text = fs::read_to_string(self.cluster.data_dir().join("audit.log")).unwrap();
-        let lines = text.lines().filter_map(|line| {
-            let line: Value = serde_json::from_str(line).unwrap();
+        let lines = self.cluster.audit().into_iter().filter_map(|line| {
             let (_, method) = line["path"].as_str()?.split_once("ConnectService/")?;
             Some(json!([
                 line["user"],
@@ -98,10 +91,10 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_user() {
-    let site = Site::start("").await;
+    let site = MockedGateway::start("").await;
     let al = site.user("al");
     let bo = site.user("bo");
-    let without = site.tokens.add("al", &["contexts", "jobs"]);
+    let without = site.cluster.tokens().add("al", &["contexts", "jobs"]);
     site.create(&al, "own", &[]).await;
     let stranger = Channel::open(site.gateway).await;
     let own = stranger.with("context", "own");
@@ -151,11 +144,11 @@ async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_
     }
 
     let running = channel.execute("slow").await;
-    site.tokens.revoke_all();
+    site.cluster.tokens().revoke_all();
     let ended = timeout(SOON, Answer::read(running)).await.unwrap();
     assert!(ended.is_err(), "{ended:?}");
     // Tokens follow from their place in the file.
-    site.tokens.add("admin", &["*"]);
+    site.cluster.tokens().add("admin", &["*"]);
     let again = site.channel(&al, "own").await;
     again.call("Config", "s").await.is(16, "invalid");
     stop_clean(site.cluster, &["own"]).await;
@@ -163,7 +156,7 @@ async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_and_attached_sessions_need_the_right_to_use_a_context_for_as_long_as_they_last() {
-    let site = Site::start("").await;
+    let site = MockedGateway::start("").await;
     let permissions = ["contexts", "jobs", "spark-connect"];
     let al = site.user("al");
     site.create(&al, "own", &[]).await;
@@ -171,7 +164,10 @@ async fn calls_and_attached_sessions_need_the_right_to_use_a_context_for_as_long
         site.api(token).call(Call::post(path, body)).await.unwrap()
     };
     for (user, grantee) in [("bo", "user=bo"), ("cy", "role=team")] {
-        let token = site.tokens.add_with_roles(user, &permissions, &["team"]);
+        let token = site
+            .cluster
+            .tokens()
+            .add_with_roles(user, &permissions, &["team"]);
         let grants = format!("/contexts/own/grants?{grantee}");
         let channel = site.channel(&token, "own").await;
         channel
@@ -223,7 +219,7 @@ async fn calls_and_attached_sessions_need_the_right_to_use_a_context_for_as_long
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_messages_and_stalled_clients_reach_no_driver_and_hold_up_nobody() {
-    let site = Site::start(SHORT_TIMES).await;
+    let site = MockedGateway::start(SHORT_TIMES).await;
     let al = site.user("al");
     site.create(&al, "own", &[]).await;
     let mut silent = TcpStream::connect(site.gateway).await.unwrap();
@@ -267,7 +263,7 @@ async fn bad_messages_and_stalled_clients_reach_no_driver_and_hold_up_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broken_driver_connection_ends_a_call_so_that_clients_retry() {
-    let site = Site::start("").await;
+    let site = MockedGateway::start("").await;
     let al = site.user("al");
     site.create(&al, "own", &[]).await;
     let channel = site.channel(&al, "own").await;
@@ -297,7 +293,7 @@ async fn a_broken_driver_connection_ends_a_call_so_that_clients_retry() {
 async fn clients_wait_for_a_start_and_a_restart_and_follow_no_name_to_another_user() {
     let port = ports::free(1).unwrap()[0];
     let one_port = format!("{SHORT_TIMES}doyen.connect.driver-ports = \"{port}-{port}\"\n");
-    let site = Site::start(&one_port).await;
+    let site = MockedGateway::start(&one_port).await;
     let al = site.user("al");
     let bo = site.user("bo");
     let gate = site.folder.path().join("gate");
@@ -347,7 +343,7 @@ async fn clients_wait_for_a_start_and_a_restart_and_follow_no_name_to_another_us
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connected_client_keeps_its_context_from_the_idle_timeout() {
-    let site = Site::start("").await;
+    let site = MockedGateway::start("").await;
     let al = site.user("al");
     let api = site.api(&al);
     let channel = site.channel(&al, "own").await;
@@ -378,8 +374,7 @@ async fn a_connected_client_keeps_its_context_from_the_idle_timeout() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_context_that_is_older_than_the_gateway_is_refused_with_the_remedy() {
     let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(mock::options(folder.path(), 1)).await;
-    let mut cluster = cluster.unwrap();
+    let mut cluster = mock::options(folder.path(), 1).start().await;
     let api = cluster.api(0);
     create_spark_context(&api, "old", &[], SOON).await.unwrap();
     cluster.stop(0).await.unwrap();
@@ -399,9 +394,8 @@ async fn a_context_that_is_older_than_the_gateway_is_refused_with_the_remedy() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_server_reaches_a_driver_on_another_host() {
     let folder = tempfile::tempdir().unwrap();
-    let mut options = mock::options(folder.path(), 2);
-    options.extra += "doyen.connect.port = 15002\n";
-    let site = doyen_tests::site::Site::start(options, 1, false).await;
+    let builder = mock::options(folder.path(), 2).settings("doyen.connect.port = 15002\n");
+    let site = doyen_tests::site::Site::start(builder.into_options(), 1, false).await;
     let site = site.unwrap();
     let api = site.cluster.api(0);
     create_spark_context(&api, "far", &[], SOON).await.unwrap();

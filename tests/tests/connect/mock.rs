@@ -2,8 +2,7 @@
 
 use super::grpc::{Body, framed, unfinished};
 use bytes::Bytes;
-use doyen_tests::cluster::Options;
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Builder, Fixture};
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -20,12 +19,12 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 /// Servers whose Spark is `mock_submit.py`, installed in this folder.
-pub(super) fn options(folder: &Path, servers: usize) -> Options {
+pub(super) fn options(folder: &Path, servers: usize) -> Builder {
     with_submit(folder, servers, include_str!("mock_submit.py"))
 }
 
 /// The same with another text of `spark-submit`.
-pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Options {
+pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Builder {
     for (path, text) in [
         ("bin/spark-submit", submit),
         ("bin/java", "#!/bin/sh\ntouch built.jar\n"),
@@ -36,11 +35,12 @@ pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Option
         fs::write(&file, text).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     }
-    let mut options = Options::new(find_doyen(), servers);
-    let variable = |name: &str| (name.to_owned(), folder.display().to_string());
-    options.environment = ["SPARK_HOME", "JAVA_HOME"].map(variable).into();
-    options.extra = format!("spark.context-settings.doyen.jvm-dir = {folder:?}\n");
-    options
+    Fixture::servers(servers)
+        .env("SPARK_HOME", folder)
+        .env("JAVA_HOME", folder)
+        .settings(format!(
+            "spark.context-settings.doyen.jvm-dir = {folder:?}\n"
+        ))
 }
 
 /// It echoes a request, unless its session is `endless`, `slow`, `half` or `reset`.

@@ -6,24 +6,22 @@ pub(crate) mod mock;
 mod spark;
 
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture};
 use doyen_tests::ports;
-use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// Starts servers on this machine; returns them with the addresses of their gateways.
-pub(crate) async fn start_servers(options: Options) -> (Cluster, Vec<SocketAddr>) {
-    start_with_port(options, "doyen.connect.port").await
+pub(crate) async fn start_servers(builder: Builder) -> (Fixture, Vec<SocketAddr>) {
+    start_with_port(builder, "doyen.connect.port").await
 }
 
 /// The same for the port of any key.
-pub(crate) async fn start_with_port(options: Options, key: &str) -> (Cluster, Vec<SocketAddr>) {
-    let mut cluster = Cluster::prepare(options).unwrap();
+pub(crate) async fn start_with_port(builder: Builder, key: &str) -> (Fixture, Vec<SocketAddr>) {
+    let mut cluster = builder.prepare();
     let ports = ports::free(cluster.len()).unwrap();
     for (index, port) in ports.iter().enumerate() {
-        let config = &cluster.server(index).config;
-        let mut file = std::fs::File::options().append(true).open(config).unwrap();
-        writeln!(file, "{key} = {port}").unwrap();
+        cluster.configure(index, &format!("{key} = {port}"));
         cluster.start_server(index).unwrap();
     }
     let all: Vec<usize> = (0..cluster.len()).collect();

@@ -1,12 +1,11 @@
 //! The unmodified clients of Spark 3.5 and 4.1, on real contexts. `client.py` has the users' side.
 
 use super::{cluster_tls, logged_port, metric, start_servers};
-use crate::access::support::TokenFile;
 use crate::cluster_mode::support::options as in_cluster_mode;
 use doyen_tests::api::Query;
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{create_spark_context, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture, TokenFile, create_spark_context, stop_clean};
 use doyen_tests::hosts::Host;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
@@ -112,14 +111,15 @@ impl Users {
 
 /// Servers with logins, and Alice's context.
 async fn start(
-    mut options: Options,
+    builder: Builder,
     tokens: &TokenFile,
     settings: Query<'_>,
-) -> (Cluster, Vec<SocketAddr>) {
-    jvm::install_connect(find_doyen(), options.python.as_ref().unwrap()).unwrap();
-    options.extra += &tokens.settings();
-    options.authorization = Some(format!("Bearer {}", tokens.add("alice", &["*"])));
-    let (cluster, gateways) = start_servers(options).await;
+) -> (Fixture, Vec<SocketAddr>) {
+    jvm::install_connect(find_doyen(), builder.options().python.as_ref().unwrap()).unwrap();
+    let builder = builder
+        .settings(tokens.settings())
+        .bearer(&tokens.add("alice", &["*"]));
+    let (cluster, gateways) = start_servers(builder).await;
     let api = cluster.api(0);
     let created = create_spark_context(&api, CONTEXT, settings, SOON);
     created.await.unwrap();
@@ -129,15 +129,14 @@ async fn start(
 async fn behind_haproxy(python: PathBuf) {
     let folder = tempfile::tempdir().unwrap();
     let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 2);
-    options.python = Some(python.clone());
+    let builder = Fixture::servers(2).python(&python);
     let settings = [
         ("context-init-timeout", "300s"),
         ("launcher.spark.driver.supervise", "true"),
         ("spark.connect.grpc.maxInboundMessageSize", "2m"),
         ("spark.driver.extraJavaOptions", "-XX:TieredStopAtLevel=1"),
     ];
-    let (mut cluster, gateways) = start(options, &tokens, &settings).await;
+    let (mut cluster, gateways) = start(builder, &tokens, &settings).await;
     let address = SocketAddr::from(([127, 0, 0, 1], ports::free(1).unwrap()[0]));
     let servers = [0, 1].map(|index| (gateways[index], cluster.server(index).http));
     let proxy = HaProxy::start_for_connect(address, &servers, folder.path()).await;
@@ -184,12 +183,13 @@ async fn on_a_worker_with_tls(python: PathBuf) {
     let spark = spark.unwrap();
     let url = spark.address();
     let ports = spark.master.ports;
-    let mut options = in_cluster_mode(&python, 1, url, ports, folder.path());
+    let builder = in_cluster_mode(&python, 1, url, ports, folder.path());
     let authority = Authority::new(folder.path(), "ca").unwrap();
-    options.extra += &cluster_tls(&authority);
-    options.extra += &authority.issue("server").unwrap().https_settings();
-    options.ca_file = Some(authority.ca_file().to_owned());
-    let (cluster, gateways) = start(options, &tokens, &[]).await;
+    let builder = builder
+        .settings(cluster_tls(&authority))
+        .settings(authority.issue("server").unwrap().https_settings())
+        .trusting(authority.ca_file());
+    let (cluster, gateways) = start(builder, &tokens, &[]).await;
     let mut command = Users::command(&python, folder.path(), &tokens, |token| {
         let login = token.map(|token| format!(";token={token}"));
         format!(

@@ -15,11 +15,10 @@ use doyen_support::net::tls::cluster::ClusterTlsSettings;
 use doyen_support::net::tls::source::Trust;
 use doyen_support::net::tunnel::{self, Purpose, TunnelKey};
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, prepare_process_context};
 use doyen_tests::http::Call;
-use doyen_tests::program::{find_doyen, root};
-use doyen_tests::wait;
+use doyen_tests::program::root;
+use doyen_tests::{cli, wait};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -74,7 +73,7 @@ impl Connection {
     }
 
     /// The message of one attempt, and the server that has made it, which still runs.
-    pub(super) async fn fail(self, target: &Target) -> (String, Option<Cluster>) {
+    pub(super) async fn fail(self, target: &Target) -> (String, Option<Fixture>) {
         let folder = tempfile::tempdir().unwrap();
         let address = target.address();
         let url = target.url("http");
@@ -127,17 +126,9 @@ impl Connection {
             Self::Doctor => doctor("server", "", &["--url", &url]).await,
             Self::Import => {
                 let site = server("").await;
-                let flags = ["import", "--from-url", &url, "--config"];
-                output(
-                    Command::new(find_doyen())
-                        .args(flags)
-                        .arg(&site.server(0).config),
-                )
-                .await
+                output(Command::from(site.doyen("import")).args(["--from-url", &url])).await
             }
-            Self::CommandLine => {
-                output(Command::new(find_doyen()).args(["members", "--url", &url])).await
-            }
+            Self::CommandLine => output(Command::from(cli::doyen("members --url")).arg(&url)).await,
             Self::Python => python(&url).await,
         };
         (message, None)
@@ -145,10 +136,8 @@ impl Connection {
 }
 
 /// Without Spark.
-async fn server(settings: &str) -> Cluster {
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = settings.to_owned();
-    Cluster::start(options).await.unwrap()
+async fn server(settings: &str) -> Fixture {
+    Fixture::servers(1).settings(settings).start().await
 }
 
 async fn output(command: &mut Command) -> String {
@@ -167,13 +156,8 @@ async fn python(url: &str) -> String {
 
 /// The lines of one check.
 pub(crate) async fn doctor(check: &str, settings: &str, flags: &[&str]) -> String {
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = settings.to_owned();
-    let site = Cluster::prepare(options).unwrap();
-    let mut doctor = Command::new(find_doyen());
-    doctor
-        .args(["doctor", "--config"])
-        .arg(&site.server(0).config);
+    let site = Fixture::servers(1).settings(settings).prepare();
+    let mut doctor = Command::from(site.doyen("doctor"));
     let report = output(doctor.args(flags)).await;
     let is_wanted = |line: &&str| line.split_whitespace().nth(1) == Some(check);
     report.lines().filter(is_wanted).collect()
@@ -223,8 +207,8 @@ async fn manager(master: &str, target: &Target, folder: &Path) -> String {
 }
 
 /// Keycloak stands for OIDC and single sign-on, which have the same client.
-async fn log_in(connection: Connection, target: &Target) -> (String, Option<Cluster>) {
-    let mut site = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+async fn log_in(connection: Connection, target: &Target) -> (String, Option<Fixture>) {
+    let mut site = Fixture::servers(1).prepare();
     let config = &site.server(0).config;
     let file = config.with_file_name("shiro.ini");
     let realm = "[main]\nr = org.apache.shiro.realm.ldap.JndiLdapRealm\nr.contextFactory.url";
@@ -254,7 +238,7 @@ async fn log_in(connection: Connection, target: &Target) -> (String, Option<Clus
     (logged.await.unwrap(), Some(site))
 }
 
-async fn run_job(connection: Connection, target: &Target) -> (String, Option<Cluster>) {
+async fn run_job(connection: Connection, target: &Target) -> (String, Option<Fixture>) {
     let hosts = format!("allowed-hosts = [{:?}]", target.address());
     let site = server(&format!("doyen.callbacks {{ max-attempts = 1, {hosts} }}")).await;
     let api = site.api(0);

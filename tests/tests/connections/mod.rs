@@ -11,9 +11,7 @@ use doyen_core::records::layout::cluster_key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
 use doyen_runtime::store::{BinaryDao, MetaDataDao};
 use doyen_support::net::dial;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, prepare_process_context};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, SOON, prepare_process_context};
 use doyen_tests::running::run;
 use doyen_tests::services::names::{HangingPeer, NameServer, SilentPeer};
 use doyen_tests::services::postgres::Postgres;
@@ -197,7 +195,7 @@ async fn servers_and_drivers_start_with_a_slow_name_server_and_fail_over_without
     };
     names.set("site.test", &[FIRST]);
     names.silence_first(true);
-    let mut site = Cluster::prepare(Options::new(find_doyen(), 2)).unwrap();
+    let mut site = Fixture::servers(2).prepare();
     for index in 0..2 {
         let file = &site.server(index).config;
         let text = fs::read_to_string(file)

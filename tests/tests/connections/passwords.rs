@@ -6,8 +6,7 @@ use doyen::store::postgres::{PlainConnection, PostgresOptions, tls};
 use doyen::store::zookeeper::{Login, Scheme, ZooKeeperOptions};
 use doyen_core::records::layout::cluster_key;
 use doyen_support::net::dial::{PASSWORD_ADDRESS_AGE_MAX, SITE_NAMES};
-use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::SOON;
+use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::http::Call;
 use doyen_tests::services::names::{HangingPeer, NameServer};
 use doyen_tests::wait;
@@ -50,7 +49,7 @@ async fn check_stores() {
 }
 
 /// A server that knows its provider's address.
-async fn after_a_login(provider: Connection, port: u16) -> Cluster {
+async fn after_a_login(provider: Connection, port: u16) -> Fixture {
     let target = Target {
         host: "login.test".to_owned(),
         port,
@@ -59,7 +58,7 @@ async fn after_a_login(provider: Connection, port: u16) -> Cluster {
     provider.fail(&target).await.1.unwrap()
 }
 
-async fn check_login((site, port): (Cluster, u16)) {
+async fn check_login((site, port): (Fixture, u16)) {
     let stranger = HangingPeer::at((FIRST, port).into());
     let call = Call::get("/contexts").header("authorization", "Basic YTph");
     let reply = site.api(0).call(call).await.unwrap();

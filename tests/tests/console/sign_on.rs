@@ -1,13 +1,10 @@
 //! Single sign-on with a real Keycloak, behind HAProxy.
 
 use super::{SCRIPT, Visitor};
-use crate::access::support::TokenFile;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{SOON, create_spark_context};
+use doyen_tests::fixtures::{Fixture, SOON, create_spark_context};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::keycloak::Keycloak;
 use doyen_tests::{ports, wait};
@@ -147,21 +144,20 @@ async fn a_login_survives_a_failover_is_renewed_and_ends_at_every_server() {
         .unwrap();
     let secret = folder.path().join("secret");
     std::fs::write(&secret, format!("\u{feff}{SECRET}\r\n")).unwrap();
-    let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 3);
-    options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
-    options.extra = format!(
-        "{}doyen.engine = process\ndoyen.console-url = {console:?}\n\
+    let settings = format!(
+        "doyen.engine = process\ndoyen.console-url = {console:?}\n\
          doyen.access.roles.analysts = [jobs, contexts, binaries]\n\
          doyen.access.oidc {{ issuer = \"{}/realms/jobs\", audience = doyen, token-type = Bearer, \
          user-claim = preferred_username, roles-claim = realm_access.roles, \
          console {{ client = doyen, secret-file = {secret:?} }} }}",
-        tokens.settings(),
         // For the browser this is another site.
         keycloak.url.replace("127.0.0.1", "localhost")
     );
-    options.python = Some(Need::Spark.python());
-    let mut cluster = super::spark_ui::start(options).await;
+    let builder = Fixture::servers(3)
+        .login("admin")
+        .settings(settings)
+        .python(Need::Spark.python());
+    let mut cluster = super::spark_ui::start(builder).await;
     let servers = [0, 1, 2].map(|index| cluster.server(index).http_address());
     let _proxy = HaProxy::start(address, &servers, folder.path(), &mut |_| ())
         .await

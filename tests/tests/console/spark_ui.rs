@@ -1,14 +1,11 @@
 //! Spark's UI through the servers, the History Server, and the summaries of jobs.
 
 use super::Visitor;
-use crate::access::support::TokenFile;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, create_spark_context, stop_clean};
+use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile, create_spark_context, stop_clean};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::Running;
 use doyen_tests::services::nginx::Nginx;
 use doyen_tests::services::spark;
@@ -50,22 +47,22 @@ const FIND_KEY: &str = r#"(async () => {
 })()"#;
 
 /// Each server has a port for the UI.
-pub(super) async fn start(options: Options) -> Cluster {
-    start_with_ports(options).await.0
+pub(super) async fn start(builder: Builder) -> Fixture {
+    start_with_ports(builder).await.0
 }
 
-async fn start_with_ports(mut options: Options) -> (Cluster, Vec<SocketAddr>) {
-    options.extra += "\nspark.context-settings.context-init-timeout = 300s\n";
-    crate::connect::start_with_port(options, "doyen.spark-ui.port").await
+async fn start_with_ports(builder: Builder) -> (Fixture, Vec<SocketAddr>) {
+    let builder = builder.settings("\nspark.context-settings.context-init-timeout = 300s\n");
+    crate::connect::start_with_port(builder, "doyen.spark-ui.port").await
 }
 
 /// Two servers, and the API of the proxy.
-async fn start_behind_nginx(mut options: Options) -> (Cluster, Nginx, Api) {
+async fn start_behind_nginx(builder: Builder) -> (Fixture, Nginx, Api) {
     let ports = ports::free(2).unwrap();
     let [http, ui] = [0, 1].map(|index| SocketAddr::from(([127, 0, 0, 1], ports[index])));
-    options.extra += &format!("\ndoyen.spark-ui.url = \"http://{ui}\"");
-    let client = Client::new(http).authorized(options.authorization.as_ref().unwrap());
-    let (cluster, uis) = start_with_ports(options).await;
+    let builder = builder.settings(format!("\ndoyen.spark-ui.url = \"http://{ui}\""));
+    let client = Client::new(http).authorized(builder.options().authorization.as_ref().unwrap());
+    let (cluster, uis) = start_with_ports(builder).await;
     let servers = [0, 1].map(|index| cluster.server(index).http_address());
     let proxy = Nginx::start_with_ui((http, &servers), (ui, &uis), cluster.path()).await;
     (cluster, proxy.unwrap(), Api::new(client))
@@ -252,11 +249,11 @@ async fn owner_and_guest(python: &Path) {
     let permissions = ["binaries", "contexts", "jobs", "cluster:read"];
     let alice = tokens.add("alice", &permissions);
     let bob = tokens.add_with_roles("bob", &permissions, &["any", "guests"]);
-    let mut options = Options::new(find_doyen(), 2);
-    options.python = Some(python.to_owned());
-    options.extra = tokens.settings() + "doyen.driver-access = servers";
-    options.authorization = Some(format!("Bearer {alice}"));
-    let (cluster, proxy, api) = start_behind_nginx(options).await;
+    let builder = Fixture::servers(2)
+        .python(python)
+        .settings(tokens.settings() + "doyen.driver-access = servers")
+        .bearer(&alice);
+    let (cluster, proxy, api) = start_behind_nginx(builder).await;
     let visitor = Visitor::of(api).await;
     let api = &visitor.api;
     let secrets = [
@@ -368,13 +365,12 @@ async fn after_a_restart_or_the_end_the_same_links_lead_to_the_history_server() 
     let [folder, events] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let port = ports::free(1).unwrap()[0];
     let _history = history_server(folder.path(), events.path(), port);
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(Need::Spark.python());
-    options.extra = format!(
+    let settings = format!(
         "doyen.spark-ui {{ history-server = \"http://127.0.0.1:{port}\", event-log-dir = {:?} }}",
         events.path()
     );
-    let cluster = start(options).await;
+    let builder = Fixture::servers(1).python(Need::Spark.python());
+    let cluster = start(builder.settings(settings)).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let api = &visitor.api;
     let link = api
@@ -419,9 +415,8 @@ async fn after_a_restart_or_the_end_the_same_links_lead_to_the_history_server() 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_summary_of_10_000_stages_has_the_skewed_and_the_failed_one() {
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(Need::Spark.python());
-    let cluster = start(options).await;
+    let builder = Fixture::servers(1).python(Need::Spark.python());
+    let cluster = start(builder).await;
     let api = cluster.api(0);
     prepare(&api, &[]).await;
     let code = "import time\nsc.parallelize([0, 0, 10], 3).foreach(lambda s: time.sleep(s))\n\

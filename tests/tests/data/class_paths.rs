@@ -3,9 +3,8 @@
 use crate::callbacks::web::{Response, WebServer};
 use doyen_tests::api::Api;
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, cluster_with, executable, stop_clean};
-use doyen_tests::program::{find_doyen, root};
+use doyen_tests::fixtures::{CONTEXT, Fixture, cluster_with, executable, stop_clean};
+use doyen_tests::program::root;
 use doyen_tests::services::hdfs::{self, Hdfs};
 use serde_json::{Value, json};
 
@@ -60,11 +59,9 @@ async fn a_binary_comes_over_https_from_a_trusted_server_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_uri_that_names_no_server_is_malformed() {
-    let mut options = Options::new(find_doyen(), 1);
     let empty = tempfile::tempdir().unwrap();
-    let folder = empty.path().display().to_string();
-    options.environment.push(("HADOOP_CONF_DIR".into(), folder));
-    let cluster = Cluster::start(options).await.unwrap();
+    let builder = Fixture::servers(1).env("HADOOP_CONF_DIR", empty.path());
+    let cluster = builder.start().await;
     let api = cluster.api(0);
     api.create_process_context(CONTEXT).await.unwrap();
     for uri in ["hdfs:///no/such", "http://", "https://127.0.0.1:port/job"] {
@@ -82,10 +79,10 @@ async fn a_binary_comes_from_hdfs() {
     let program = root().join("demo/jobs/quick_job").display().to_string();
     hdfs.files(&["-put", &program, "/job"]).await.unwrap();
     // The server's own binaries stay in files.
-    let mut options = Options::new(find_doyen(), 1);
-    let folder = hdfs.config_dir().display().to_string();
-    options.environment.push(("HADOOP_CONF_DIR".into(), folder));
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .env("HADOOP_CONF_DIR", hdfs.config_dir())
+        .start()
+        .await;
     let api = cluster.api(0);
     api.create_process_context(CONTEXT).await.unwrap();
     for uri in [&format!("{}/job", hdfs.url()), "hdfs:///job", "hdfs:/job"] {

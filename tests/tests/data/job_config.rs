@@ -1,11 +1,10 @@
 //! `doyen.job-config-roots`.
 
 use doyen_tests::api::path;
+use doyen_tests::cli::{self, Run};
 use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, stop_clean};
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use serde_json::json;
-use std::process::Command;
 
 const SITE: &str = r#"
 doyen.job-config-roots = [myapp, shared.region]
@@ -61,21 +60,11 @@ fn bad_settings_are_refused_with_their_key() {
         ("doyen.callbacks.secret-file", "\"/dev/null\"", "0 secrets"),
         ("doyen.http-client.ca-file", "\"/dev/null\"", "PEM"),
     ] {
-        let mut check = Command::new(find_doyen());
-        check.args([
-            "config",
-            "check",
-            "--json",
-            "--set",
-            &format!("{key}={value}"),
-        ]);
-        let output = check.output().unwrap();
-        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        let setting = format!("{key}={value}");
+        let output = cli::doyen("config check --json --set").arg(setting).run();
+        let report: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
         let error = &report["errors"][0];
-        assert_eq!(
-            (output.status.code(), &error["key"]),
-            (Some(2), &json!(key))
-        );
+        assert_eq!((output.code, &error["key"]), (Some(2), &json!(key)));
         assert!(error.to_string().contains(words), "{error}");
     }
 }

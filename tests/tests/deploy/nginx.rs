@@ -1,12 +1,10 @@
 //! The shipped configuration of nginx. `console::spark_ui` runs Spark's UI through it.
 
 use super::{dying, kill_the_oldest_behind};
-use crate::access::support::TokenFile;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{Fixture, TokenFile};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::ports;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::names::SilentPeer;
 use doyen_tests::services::nginx::Nginx;
 use doyen_tests::services::openid::{Provider, UserAgent, Vendor};
@@ -179,15 +177,18 @@ async fn large_logins_and_uploads_pass_while_a_server_is_down() {
     let provider = Provider::start(Vendor::Entra, &console).await;
     provider.set_groups(200);
     let tokens = TokenFile::new();
-    let login = format!("Bearer {}", tokens.add("admin", &["*"]));
-    let mut options = Options::new(find_doyen(), 1);
-    options.authorization = Some(login.clone());
-    options.extra = format!(
-        "{}{}\ndoyen.console-url = {console:?}\ndoyen.access.roles.analysts = [jobs]",
-        tokens.settings(),
+    let token = tokens.add("admin", &["*"]);
+    let login = format!("Bearer {token}");
+    let settings = format!(
+        "{}\ndoyen.console-url = {console:?}\ndoyen.access.roles.analysts = [jobs]",
         provider.settings()
     );
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .tokens(tokens)
+        .bearer(&token)
+        .settings(settings)
+        .start()
+        .await;
     let servers = [free_address(), cluster.server(0).http_address()];
     let _proxy = Nginx::start(address, &servers, cluster.path())
         .await

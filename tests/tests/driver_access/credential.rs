@@ -21,9 +21,7 @@ use doyen_runtime::transport::attempts::{AttemptCredential, StoreDialler};
 use doyen_support::net::tls::cluster::ClusterTlsSettings;
 use doyen_support::net::tls::source::Trust;
 use doyen_tests::certificates::Authority;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, SOON, stop_clean};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::{running, wait};
 use futures_util::{StreamExt, stream};
@@ -51,7 +49,7 @@ time.sleep(600)
 "#;
 
 /// What the test knows from the store itself.
-struct Site {
+struct StoreView {
     store: PostgresStore,
     cluster: ClusterRecord,
     layout: Layout,
@@ -76,7 +74,7 @@ pub(crate) async fn record<T: Record>(store: &dyn MetaDataDao, key: Key) -> Opti
     Some(decode(&key, "a record", found.records.get(&key)?).unwrap())
 }
 
-impl Site {
+impl StoreView {
     async fn open(url: &str, server: &str, ca_file: &Path) -> Self {
         let store = PostgresStore::open(PostgresOptions {
             config: url.parse().unwrap(),
@@ -139,7 +137,7 @@ impl Site {
 }
 
 impl Intruder {
-    async fn reads_only_its_own(&self, site: &Site, other: &JobRecord) {
+    async fn reads_only_its_own(&self, site: &StoreView, other: &JobRecord) {
         let layout = &site.layout;
         let own = layout.job(&self.attempt.context, &self.job);
         assert!(record::<JobRecord>(&self.store, own).await.is_some());
@@ -163,7 +161,7 @@ impl Intruder {
         }
     }
 
-    async fn writes_only_its_own(&self, site: &Site, other: &JobRecord) {
+    async fn writes_only_its_own(&self, site: &StoreView, other: &JobRecord) {
         let layout = &site.layout;
         let key = layout.job(&self.attempt.context, &self.job);
         let own = site.record::<JobRecord>(key.clone()).await;
@@ -266,16 +264,18 @@ async fn a_job_with_its_drivers_credential_reaches_nothing_of_a_neighbour() {
     let member = authority.issue("member").unwrap();
     let password_file = folder.path().join("password");
     fs::write(&password_file, PASSWORD).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_postgres(&url);
-    options.extra += &format!(
+    let settings = format!(
         "{THROUGH_SERVERS}{}doyen {{ cluster-tls.ca-file = {:?}, binary-store = postgres\n\
          postgres.password-file = {password_file:?}, cluster-name = site }}\n",
         member.settings("doyen.cluster-tls"),
         authority.ca_file(),
     );
-    let cluster = Cluster::start(options).await.unwrap();
-    let site = Site::open(&url, &cluster.server(0).address(), authority.ca_file()).await;
+    let cluster = Fixture::servers(1)
+        .postgres(&url)
+        .settings(settings)
+        .start()
+        .await;
+    let site = StoreView::open(&url, &cluster.server(0).address(), authority.ca_file()).await;
     let api = cluster.api(0);
     api.upload_executable("echo", ECHO).await.unwrap();
     api.upload_executable("reads", READS_ITS_DRIVER)
@@ -318,10 +318,7 @@ async fn a_job_with_its_drivers_credential_reaches_nothing_of_a_neighbour() {
 
     has_echoed(&api, other.id.as_str(), &large("confidential")).await;
     assert!(cluster.logs(1_000).contains("driver-denied"));
-    let mut backup = std::process::Command::new(find_doyen());
-    backup
-        .args(["backup", "--config"])
-        .arg(&cluster.server(0).config);
+    let mut backup = cluster.doyen("backup");
     running::run(backup.arg(folder.path().join("backup"))).unwrap();
     stop_clean(cluster, &["own", "neighbour"]).await;
 }

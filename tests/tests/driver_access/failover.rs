@@ -2,17 +2,17 @@
 
 use super::{ECHO, THROUGH_SERVERS, echoes, has_echoed, large};
 use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, drivers, stop_clean};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::running::Fault;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
 use std::fs;
 
-async fn site(servers: usize, lease: &str) -> Cluster {
+async fn site(servers: usize, lease: &str) -> Fixture {
     with_context(cluster_with(servers, THROUGH_SERVERS).await, lease).await
 }
 
-async fn with_context(cluster: Cluster, lease: &str) -> Cluster {
+async fn with_context(cluster: Fixture, lease: &str) -> Fixture {
     let api = cluster.api(0);
     api.upload_executable("echo", ECHO).await.unwrap();
     let settings = [

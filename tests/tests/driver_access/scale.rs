@@ -1,8 +1,7 @@
 //! More contexts than a default PostgreSQL has connections.
 
 use super::{ECHO, THROUGH_SERVERS};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
+use doyen_tests::fixtures::{Fixture, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::needs::Need;
 use doyen_tests::running::{Fault, send};
 use doyen_tests::services::postgres::Postgres;
@@ -18,11 +17,12 @@ const AT_ONCE: usize = 4;
 async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server() {
     let database = Postgres::start().await.unwrap();
     // So many idle drivers of a debug build take all of two cores.
-    let mut options = Options::new(&Need::Optimised.find_program().unwrap(), 3);
-    options.use_postgres(&database.url(database.port));
-    options.extra += "doyen.binary-store = postgres\n";
-    options.extra += THROUGH_SERVERS;
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers_of(&Need::Optimised.find_program().unwrap(), 3)
+        .postgres(&database.url(database.port))
+        .settings("doyen.binary-store = postgres\n")
+        .settings(THROUGH_SERVERS)
+        .start()
+        .await;
     let holder = cluster.holder().await.unwrap();
     let api = &cluster.api(cluster.others(holder)[0]);
     api.upload_executable("echo", ECHO).await.unwrap();

@@ -1,6 +1,6 @@
 //! The same site with Spark in cluster mode: hosts and servers fail while Scala jobs flow.
 
-use super::{SPARK_SOON, Site, hocon_after, start_monit};
+use super::{BookDeployment, SPARK_SOON, hocon_after, start_monit};
 use doyen_tests::api::{Api, path};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::hosts::Network;
@@ -35,7 +35,7 @@ struct Scene {
     orders: Orders,
     stream: Stream,
     proxy: Api,
-    site: Site,
+    site: BookDeployment,
     spark: SparkCluster,
 }
 
@@ -46,7 +46,7 @@ struct Gate {
 }
 
 impl Gate {
-    fn new(site: &Site, name: &str) -> Self {
+    fn new(site: &BookDeployment, name: &str) -> Self {
         let gate = site.folder.path().join(name);
         let trace = gate.with_extension("trace");
         Self { gate, trace }
@@ -88,7 +88,7 @@ impl Scene {
             spark.settings(),
             jvm::folder().display()
         );
-        let site = Site::start(network, &python, Some(spark.address()), &extra).await;
+        let site = BookDeployment::start(network, &python, Some(spark.address()), &extra).await;
         site.all_up().await;
         let address = site.proxy.address();
         let folder = site.folder.path();

@@ -1,21 +1,18 @@
 //! An HDFS that wants tickets of Kerberos and encrypts everything, in a real realm.
 
 use super::support;
-use doyen_tests::cluster::{Cluster, Options};
 use doyen_tests::fixtures::{
-    CONTEXT, SOON, executable, prepare_process_context, prepare_spark_context, stop_clean,
+    CONTEXT, Fixture, SOON, executable, prepare_process_context, prepare_spark_context, stop_clean,
 };
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, run};
 use doyen_tests::services::hdfs::{Hdfs, Identity};
 use doyen_tests::services::kerberos::Kerberos;
 use doyen_tests::services::proxy::{Proxy, Way};
-use doyen_tests::{wait, wheel};
+use doyen_tests::{cli, wait, wheel};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How long our tickets live; those of HDFS outlive the test.
@@ -66,9 +63,8 @@ impl Secured {
         let store = format!("{{ class = HdfsBinaryDAO, dir = \"{dir}\" }}");
         let text = format!("spark.jobserver.binarydao {store}\n{keys}");
         fs::write(file.path(), text).unwrap();
-        let mut check = Command::new(find_doyen());
+        let mut check = cli::doyen("config check --config");
         check
-            .args(["config", "check", "--config"])
             .arg(file.path())
             .env("KRB5_CONFIG", self.kerberos.config())
             .env("KRB5CCNAME", ticket)
@@ -105,14 +101,14 @@ async fn servers_and_drivers_are_who_their_keytab_says() {
     secured.wrong_logins_are_told();
     let address = secured.hdfs.url().trim_start_matches("hdfs://").parse();
     let proxy = Proxy::start(address.unwrap()).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_hdfs(&secured.hdfs);
     let dir = format!("hdfs://{}/jobserver", proxy.address());
-    options.extra += &format!("spark.jobserver.binarydao.dir = \"{dir}\"\n");
-    options.extra += &secured.keys(&secured.ours);
-    let config = secured.kerberos.config().display().to_string();
-    options.environment.push(("KRB5_CONFIG".to_owned(), config));
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(2)
+        .hdfs(&secured.hdfs)
+        .settings(format!("spark.jobserver.binarydao.dir = \"{dir}\"\n"))
+        .settings(secured.keys(&secured.ours))
+        .env("KRB5_CONFIG", secured.kerberos.config())
+        .start()
+        .await;
     let begun = Instant::now();
     prepare_process_context(&cluster.api(0)).await.unwrap();
     // Too large for a record: it lies with the binaries, too.
@@ -181,15 +177,17 @@ class RoundTrip(SparkJob):
 async fn a_spark_job_reads_and_writes_the_secured_hdfs_with_the_servers_keytab() {
     let python = Need::Spark.python();
     let secured = Secured::start().await;
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_hdfs(&secured.hdfs);
-    options.use_spark(&python).unwrap();
-    options.extra += &secured.keys(&secured.ours);
     let seconds = SPARK_SOON.as_secs();
-    options.extra += &format!("spark.context-settings.context-init-timeout = {seconds}s\n");
-    let config = secured.kerberos.config().display().to_string();
-    options.environment.push(("KRB5_CONFIG".to_owned(), config));
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .hdfs(&secured.hdfs)
+        .spark(&python)
+        .settings(secured.keys(&secured.ours))
+        .settings(format!(
+            "spark.context-settings.context-init-timeout = {seconds}s\n"
+        ))
+        .env("KRB5_CONFIG", secured.kerberos.config())
+        .start()
+        .await;
     let api = cluster.api(0);
     let settings = [
         // Hadoop's file formats need a renewer for their tokens; YARN's files would name one.

@@ -2,9 +2,9 @@
 
 use super::support;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, executable, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{
+    Builder, CONTEXT, Fixture, SOON, executable, prepare_process_context, stop_clean,
+};
 use doyen_tests::services::hdfs::{Hdfs, Node};
 use doyen_tests::wait;
 use serde_json::json;
@@ -18,10 +18,9 @@ const HELD: Duration = Duration::from_secs(15);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
     let mut hdfs = support::servers(1, false).await;
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_hdfs(&hdfs);
-    let _files = name_it_by_a_variable(&hdfs, &mut options);
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let builder = Fixture::servers(2).hdfs(&hdfs);
+    let (builder, _files) = name_it_by_a_variable(&hdfs, builder);
+    let mut cluster = builder.start().await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     // Too large for a record: it lies with the binaries, too.
     let large = json!({"text": "x".repeat(200_000)});
@@ -79,7 +78,7 @@ async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
 
 /// Gives the servers their own copy of Hadoop's files, in which a variable of the environment names
 /// HDFS. Drivers then find it only if their server passes that variable on.
-fn name_it_by_a_variable(hdfs: &Hdfs, options: &mut Options) -> tempfile::TempDir {
+fn name_it_by_a_variable(hdfs: &Hdfs, builder: Builder) -> (Builder, tempfile::TempDir) {
     let included = hdfs.config_dir().join("site.xml");
     let text = std::fs::read_to_string(&included).unwrap();
     let own = tempfile::tempdir().unwrap();
@@ -91,14 +90,10 @@ fn name_it_by_a_variable(hdfs: &Hdfs, options: &mut Options) -> tempfile::TempDi
     for name in ["core-site.xml", "hdfs-site.xml"] {
         std::fs::copy(hdfs.config_dir().join(name), own.path().join(name)).unwrap();
     }
-    options.environment.extend([
-        ("SITE_FS".to_owned(), hdfs.url()),
-        (
-            "HADOOP_CONF_DIR".to_owned(),
-            own.path().display().to_string(),
-        ),
-    ]);
-    own
+    let builder = builder
+        .env("SITE_FS", hdfs.url())
+        .env("HADOOP_CONF_DIR", own.path());
+    (builder, own)
 }
 
 /// Uploads `late`; once more when HDFS stayed away for longer than the server holds an upload.
@@ -120,9 +115,7 @@ async fn upload_late(api: &Api) {
 async fn a_server_is_not_ready_in_an_encryption_zone() {
     let mut hdfs = support::servers(1, false).await;
     hdfs.create_zone("/jobserver").await.unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_hdfs(&hdfs);
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = Fixture::servers(1).hdfs(&hdfs).prepare();
     cluster.start_server(0).unwrap();
     let told = wait::until("/readyz names the zone", SOON, async || {
         let error = cluster.api(0).ready().await.err();

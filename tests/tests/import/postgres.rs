@@ -4,9 +4,8 @@ use super::{
     DONE, ago, assert_problems, counts, get, hex, id, import, iso, listed, old_config, shown,
     storage_id,
 };
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, stop_clean};
 use doyen_tests::services::postgres::Postgres;
 use serde_json::{Value, json};
 use tokio_postgres::NoTls;
@@ -124,18 +123,18 @@ async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
          jdbc {{ url = \"jdbc:postgresql://127.0.0.1:{}/postgres\", user = doyen, password = \"\" }} }}",
         server.port
     );
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = format!("spark.jobserver {{ {stores} }}");
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = Fixture::servers(1)
+        .settings(format!("spark.jobserver {{ {stores} }}"))
+        .prepare();
     let old = old_config(&cluster, &stores);
     let in_zone = |zone| ["--from", &old, "--json", "--from-time-zone", zone];
 
     let early = import(&cluster, &in_zone("UTC")).await;
-    early.assert_failed(1, "start a server");
+    early.fails(1, "start a server");
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
     let offset = import(&cluster, &in_zone("+02:00")).await;
-    offset.assert_failed(1, "no time zone");
+    offset.fails(1, "no time zone");
     // Under the servers' name, they would end its session after a short pause.
     assert!(server.log().contains("<doyen-import> "));
 

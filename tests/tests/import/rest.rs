@@ -99,9 +99,9 @@ async fn jobs_come_through_the_interface_and_binaries_from_the_cache() {
     fs::write(&login, "\u{feff}user:pass\r\n").unwrap();
 
     let ended = import(&cluster, &["--from", &old]).await;
-    ended.assert_failed(2, "--from-url");
+    ended.fails(2, "--from-url");
     let ended = import(&cluster, &["--from", &old, "--from-url", &url]).await;
-    ended.assert_failed(1, "--from-login-file");
+    ended.fails(1, "--from-login-file");
 
     let arguments = [
         "--from",

@@ -5,9 +5,8 @@ use super::{
     DONE, ago, assert_problems, assert_stored, counts, get, id, import, iso, jar, listed,
     old_config, shown, storage_id,
 };
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{cluster, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, cluster, stop_clean};
 use doyen_tests::services::hdfs;
 use doyen_tests::services::minio::{self, BUCKET, Minio};
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
@@ -240,9 +239,10 @@ async fn check_later_runs_catch_up(cluster: &Cluster, site: &OldSite, old: &str)
 async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
     let site = OldSite::start().await;
     site.age().await;
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_zookeeper(&site.server.connection_string());
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Fixture::servers(1)
+        .zookeeper(&site.server.connection_string())
+        .start()
+        .await;
     let old = old_config(&cluster, &site.config(site.folder.path().to_str().unwrap()));
     let saved = cluster.path().join("contexts.conf").display().to_string();
     let before = site.nodes().await;
@@ -291,7 +291,7 @@ async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
         "spark.jobserver.zookeeperdao.dir=elsewhere",
     ];
     let ended = import(&cluster, &wrong).await;
-    ended.assert_failed(1, "no data of spark-jobserver");
+    ended.fails(1, "no data of spark-jobserver");
     stop_clean(cluster, &[]).await;
 }
 

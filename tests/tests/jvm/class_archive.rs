@@ -1,8 +1,8 @@
 //! Class data sharing, with the real JVM.
 
 use super::support::{Context, SPARK_SOON, Spark, text};
-use doyen_tests::cluster::Cluster;
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli::Run;
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::running::run;
 use doyen_tests::wait;
 use serde_json::{Value, json};
@@ -34,19 +34,19 @@ const SHARED_CLASSES: [&str; 4] = [
 ];
 
 /// A server with a JVM folder of its own, and with files in Spark's `conf` folder.
-struct Site {
-    cluster: Cluster,
+struct ArchiveServer {
+    cluster: Fixture,
     folder: tempfile::TempDir,
 }
 
 /// What is seen of one context.
 #[derive(Debug)]
-struct Run {
+struct Observation {
     shared_classes: usize,
     probe: Value,
 }
 
-impl Site {
+impl ArchiveServer {
     async fn start(spark: &Spark) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let [jvm, conf] = ["jvm", "conf"].map(|name| folder.path().join(name));
@@ -57,33 +57,31 @@ impl Site {
             fs::copy(&jar, jvm.join(jar.file_name().unwrap())).unwrap();
         }
         fs::write(conf.join(RESOURCE), "<configuration/>").unwrap();
-        let mut options = spark.options(1);
-        options.extra += &format!("spark.context-settings.doyen.jvm-dir = {jvm:?}\n");
-        let variable = ("SPARK_CONF_DIR".to_owned(), text(&conf).to_owned());
-        options.environment.push(variable);
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = spark
+            .options(1)
+            .settings(format!("spark.context-settings.doyen.jvm-dir = {jvm:?}\n"))
+            .env("SPARK_CONF_DIR", conf)
+            .start()
+            .await;
         let api = cluster.api(0);
         let uploaded = api.upload("probe", "text/x-python", PROBE).await;
         uploaded.unwrap().expect(&[201]).unwrap();
         Self { cluster, folder }
     }
 
-    fn doyen(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(find_doyen());
-        command.args(arguments).arg("--config");
-        command.arg(&self.cluster.server(0).config);
+    fn doyen(&self, line: &str) -> Command {
+        let mut command = self.cluster.doyen(line);
         command.env("SPARK_CONF_DIR", self.folder.path().join("conf"));
         command
     }
 
     fn doctor(&self) -> String {
-        let printed = self.doyen(&["doctor"]).output().unwrap().stdout;
-        let printed = String::from_utf8(printed).unwrap();
+        let printed = self.doyen("doctor").run().stdout;
         let line = printed.lines().find(|line| line.contains(" class-data "));
         line.expect(&printed).to_owned()
     }
 
-    async fn run(&self, name: &str) -> Run {
+    async fn run(&self, name: &str) -> Observation {
         let log = self.folder.path().join(name);
         let options = format!(
             "-XX:TieredStopAtLevel=1 -Xlog:class+load:file={}",
@@ -105,7 +103,7 @@ impl Site {
         let loaded = fs::read_to_string(log).unwrap();
         let is_shared =
             |class: &&&str| loaded.contains(&format!(" {class} source: shared objects"));
-        Run {
+        Observation {
             shared_classes: SHARED_CLASSES.iter().filter(is_shared).count(),
             probe,
         }
@@ -125,7 +123,7 @@ fn priorities_in(folder: &Path) -> Vec<String> {
 }
 
 /// The server begins an archive by itself, at the lowest priority, and that ends with it.
-async fn interrupt_the_servers_training(site: &mut Site) {
+async fn interrupt_the_servers_training(site: &mut ArchiveServer) {
     let jvm = site.folder.path().join("jvm");
     let begun = wait::until("the training runs", SPARK_SOON, async || {
         let list = jvm.join(".archive-build/class-path");
@@ -148,10 +146,10 @@ async fn interrupt_the_servers_training(site: &mut Site) {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn classes_come_from_the_archive_and_a_damaged_one_is_harmless() {
-    let mut site = Site::start(&Spark::three()).await;
+    let mut site = ArchiveServer::start(&Spark::three()).await;
     assert!(site.doctor().contains("not in use"));
     interrupt_the_servers_training(&mut site).await;
-    let printed = run(&mut site.doyen(&["jvm", "install"])).unwrap();
+    let printed = run(&mut site.doyen("jvm install")).unwrap();
     let (_, archive) = printed
         .split_once("The class data archive is ")
         .expect(&printed);

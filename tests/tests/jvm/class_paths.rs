@@ -2,6 +2,7 @@
 
 use super::support::{Context, Spark, has, text};
 use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::hosts::Host;
 use doyen_tests::jvm::Classes;
 use doyen_tests::services::spark::Standalone;
@@ -254,8 +255,8 @@ impl Probes {
     }
 }
 
-async fn server(spark: &Spark) -> Cluster {
-    Cluster::start(spark.options(1)).await.unwrap()
+async fn server(spark: &Spark) -> Fixture {
+    spark.options(1).start().await
 }
 
 async fn locally(spark: Spark) {

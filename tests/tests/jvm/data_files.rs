@@ -23,9 +23,10 @@ class Lines:
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scala_and_python_jobs_read_a_data_file_with_spark() {
     let spark = Spark::three();
-    let mut options = spark.options(1);
-    options.extra += "doyen.job-config-roots = [myapp], myapp.title = lines\n";
-    let cluster = spark.start(options).await;
+    let builder = spark
+        .options(1)
+        .settings("doyen.job-config-roots = [myapp], myapp.title = lines\n");
+    let cluster = spark.start(builder).await;
     let context = Context::create(&cluster, "data", &[]).await;
     let api = &context.api;
     let jar = spark.job_api.jar("tests/jobs/DataFiles.scala").unwrap();

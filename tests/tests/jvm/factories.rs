@@ -2,7 +2,7 @@
 
 use super::support::{Context, Spark, has, text};
 use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::stop_clean;
+use doyen_tests::fixtures::{Fixture, stop_clean};
 use doyen_tests::wheel;
 use serde_json::{Value, json};
 
@@ -49,10 +49,10 @@ async fn a_factory_of_the_site_makes_its_own_context() {
 }
 
 /// A server with the jar `site`, whose factories were compiled against spark-jobserver's declarations.
-async fn server_with_factories(spark: &Spark) -> Cluster {
+async fn server_with_factories(spark: &Spark) -> Fixture {
     let mut classes = spark.job_api.compile("tests/jobs/factories").unwrap();
     classes.retain(|(path, _)| path.starts_with("site/"));
-    let cluster = Cluster::start(spark.options(1)).await.unwrap();
+    let cluster = spark.options(1).start().await;
     let jar = wheel::zip(&classes).unwrap();
     cluster.api(0).upload_jar("site", jar).await.unwrap();
     cluster
@@ -71,7 +71,7 @@ async fn warnings(context: &Context) -> Vec<String> {
     all.into_iter().filter(of_factory).collect()
 }
 
-async fn check_session_factory(spark: &Spark) -> Cluster {
+async fn check_session_factory(spark: &Spark) -> Fixture {
     let cluster = server_with_factories(spark).await;
     let context = create_with(&cluster, "site.Session").await;
     let expected = json!({

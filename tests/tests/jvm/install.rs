@@ -1,9 +1,8 @@
 //! What a host needs for which jobs.
 
 use super::support::{Context, Spark, has, text};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli::{self, Run};
 use serde_json::json;
-use std::process::Command;
 
 #[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -33,12 +32,15 @@ async fn python_jobs_need_no_installation_and_jvm_jobs_name_the_command() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jvm_jobs_need_no_python_and_run_in_an_ad_hoc_context() {
     let spark = Spark::three();
-    let mut options = spark.options(1);
-    options.use_spark(&spark.python).unwrap();
-    options.python = Some("/no/such/python".into());
-    options.extra += "spark.jobserver.context-creation-timeout = 300s\n\
-                      akka.http.server { request-timeout = 310s, idle-timeout = 320s }\n";
-    let cluster = spark.start(options).await;
+    let builder = spark
+        .options(1)
+        .spark(&spark.python)
+        .python("/no/such/python")
+        .settings(
+            "spark.jobserver.context-creation-timeout = 300s\n\
+                      akka.http.server { request-timeout = 310s, idle-timeout = 320s }\n",
+        );
+    let cluster = spark.start(builder).await;
     let api = cluster.api(0);
     let submit = async |cp, class| {
         let query = [
@@ -67,20 +69,15 @@ fn a_mirror_that_serves_other_bytes_is_refused() {
     std::fs::create_dir_all(&served).unwrap();
     std::fs::write(served.join("config-1.4.1.jar"), "<html>log in first</html>").unwrap();
     let target = folder.path().join("jvm");
-    let output = Command::new(find_doyen())
-        .args(["jvm", "install", "--dir", text(&target)])
+    let output = cli::doyen("jvm install --dir")
+        .arg(&target)
         .args(["--spark-home", text(&spark.job_api.spark_home)])
         .env(
             "DOYEN_MAVEN_CENTRAL",
             format!("file://{}", text(folder.path())),
         )
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(
-        said.contains("its SHA-256 is") && said.contains("DOYEN_MAVEN_CENTRAL"),
-        "{said}"
-    );
+        .run();
+    output.fails(1, "its SHA-256 is");
+    output.fails(1, "DOYEN_MAVEN_CENTRAL");
     assert!(!target.join("config-1.4.1.jar").exists());
 }

@@ -2,7 +2,7 @@
 
 use super::class_paths::with_text;
 use super::support::{Context, Spark, has, text};
-use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::hosts::Host;
 use doyen_tests::jvm::Classes;
 use doyen_tests::services::jars::{self, Jar};
@@ -54,23 +54,25 @@ fn entries(jar: &Path) -> Classes {
 }
 
 /// A context on a standalone cluster.
-struct Site {
+struct LibraryContext {
     context: Context,
     classes: Classes,
-    cluster: Cluster,
+    cluster: Fixture,
     _standalone: Standalone,
     _folder: TempDir,
 }
 
-impl Site {
+impl LibraryContext {
     async fn start(settings: &[(&str, &str)]) -> Self {
         let spark = Spark::three();
         let folder = tempfile::tempdir().unwrap();
         let standalone = Standalone::start(&spark.python, &Host::local(), folder.path()).await;
         let standalone = standalone.unwrap();
-        let mut options = spark.options(1);
-        options.extra += "akka.http.server.parsing.max-content-length = 100m\n";
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = spark
+            .options(1)
+            .settings("akka.http.server.parsing.max-content-length = 100m\n")
+            .start()
+            .await;
         let master = [
             ("spark.master", standalone.address()),
             ("spark.driver.host", "127.0.0.1"),
@@ -110,7 +112,7 @@ impl Site {
 async fn python_reads_the_delta_and_iceberg_tables_that_scala_writes() {
     let folder = tempfile::tempdir().unwrap();
     let delta_catalog = "org.apache.spark.sql.delta.catalog.DeltaCatalog";
-    let site = Site::start(&[
+    let site = LibraryContext::start(&[
         ("cp", &uris(&fetch("io/delta"))),
         (
             "spark.sql.extensions",
@@ -172,7 +174,7 @@ async fn jobs_read_postgresql_and_s3() {
     );
     // The default providers would also ask a cloud's metadata service.
     let provider = "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider";
-    let site = Site::start(&[
+    let site = LibraryContext::start(&[
         ("cp", &uris(&fetch("aws"))),
         (
             "spark.hadoop.fs.s3a.endpoint",

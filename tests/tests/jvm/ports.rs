@@ -1,7 +1,6 @@
 //! The ports that a context opens.
 
 use super::support::{Context, Spark};
-use doyen_tests::cluster::Cluster;
 use doyen_tests::http::Call;
 use doyen_tests::needs;
 use serde_json::json;
@@ -28,7 +27,7 @@ class Listeners:
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_local_context_of_a_server_on_loopback_listens_on_loopback_only() {
     let spark = Spark::three();
-    let cluster = Cluster::start(spark.options(1)).await.unwrap();
+    let cluster = spark.options(1).start().await;
     let upload = Call::post("/binaries/ports", LISTENERS);
     let uploaded = cluster
         .api(0)

@@ -51,12 +51,11 @@ async fn explicit_settings_beat_sparks_files_which_beat_the_defaults() {
          spark.jars.packages org.example:packaged:1\nspark.submit.deployMode cluster\n"
     );
     fs::write(site.path().join("spark-defaults.conf"), defaults).unwrap();
-    let mut options = spark.options(1);
-    options
-        .environment
-        .push(("SPARK_CONF_DIR".into(), folder.into()));
-    options.extra += "spark.master = null\n";
-    let cluster = spark.start(options).await;
+    let builder = spark
+        .options(1)
+        .env("SPARK_CONF_DIR", folder)
+        .settings("spark.master = null\n");
+    let cluster = spark.start(builder).await;
     let settings = [
         ("num-cpu-cores", "2"),
         ("cp", "examples"),
@@ -116,15 +115,17 @@ async fn spark_gets_keys_that_are_prefixes_and_its_defaults_in_utf_16() {
     let defaults: Vec<u8> = defaults.encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(site.path().join("spark-defaults.conf"), defaults).unwrap();
     fs::write(site.path().join("spark-env.sh"), "export SITE=1\r\n").unwrap();
-    let mut options = spark.options(1);
-    let folder = ("SPARK_CONF_DIR".into(), text(site.path()).into());
-    options.environment.push(folder);
-    options.extra += "spark.master = null
+    let builder = spark
+        .options(1)
+        .env("SPARK_CONF_DIR", site.path())
+        .settings(
+            "spark.master = null
         spark.context-settings.spark.speculation = true
         spark.context-settings.spark.speculation.quantile = 0.8
         spark.context-settings.spark.authenticate.secret = hunter2
-        spark.context-settings.spark.authenticate = true\n";
-    let cluster = spark.start(options).await;
+        spark.context-settings.spark.authenticate = true\n",
+        );
+    let cluster = spark.start(builder).await;
     let context = Context::create(&cluster, "site", &[("num-cpu-cores", "2")]).await;
     let config = context.config().await;
     for (key, value) in [

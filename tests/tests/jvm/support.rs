@@ -1,8 +1,8 @@
 //! A server with the job API, and contexts in it.
 
 use doyen_tests::api::{Api, Query};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{create_spark_context, example_wheel, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture, create_spark_context, example_wheel, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::jvm::{EXAMPLES, JobApi};
 use doyen_tests::needs::Need;
@@ -36,29 +36,27 @@ impl Spark {
         Self { python, job_api }
     }
 
-    pub(super) fn options(&self, servers: usize) -> Options {
-        let mut options = Options::new(find_doyen(), servers);
-        options.python = Some(self.python.clone());
+    pub(super) fn options(&self, servers: usize) -> Builder {
+        let builder = Fixture::servers(servers).python(&self.python);
         // Short-lived JVMs take half the processor time with the first tier of the compiler alone.
         let quick = "\"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"";
-        options.extra = format!(
+        builder.settings(format!(
             "spark.context-settings {{\n  context-init-timeout = {}s\n  \
              spark.sql.shuffle.partitions = 2\n  spark.driver.extraJavaOptions = {quick}\n  \
              spark.executor.extraJavaOptions = {quick}\n}}\n",
             SPARK_SOON.as_secs()
-        );
-        options
+        ))
     }
 
     /// One server with the jars `examples` and `trials` and the wheel `wheel`.
-    pub(super) async fn server(&self) -> Cluster {
+    pub(super) async fn server(&self) -> Fixture {
         self.start(self.options(1)).await
     }
 
-    pub(super) async fn start(&self, options: Options) -> Cluster {
+    pub(super) async fn start(&self, builder: Builder) -> Fixture {
         let jars = [("examples", EXAMPLES), ("trials", TRIALS)];
         let jars = jars.map(|(name, sources)| (name, self.job_api.jar(sources).unwrap()));
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = builder.start().await;
         let api = cluster.api(0);
         for (name, jar) in jars {
             api.upload_jar(name, jar).await.unwrap();
@@ -195,7 +193,7 @@ impl Context {
     }
 
     /// Ends the last context and the cluster, and checks that no process is left.
-    pub(super) async fn stop(self, cluster: Cluster) {
+    pub(super) async fn stop(self, cluster: Fixture) {
         self.delete().await;
         stop_clean(cluster, &[]).await;
     }

@@ -1,6 +1,6 @@
 //! A job's kill and log follow its work on any thread, and no other job's.
 
-use super::support::{Context, SPARK_SOON, Spark, text};
+use super::support::{Context, SPARK_SOON, Spark};
 use super::wheels;
 use doyen_tests::http::Call;
 use doyen_tests::wait;
@@ -25,11 +25,10 @@ async fn all(spark: &Spark) {
     let jar = spark.job_api.jar("tests/jobs/threads").unwrap();
     // Spark does not read Hadoop's file, so it is no configuration of the site's logging.
     let hadoop = tempfile::tempdir().unwrap();
-    let mut options = spark.options(1);
+
     std::fs::write(hadoop.path().join("log4j.properties"), "").unwrap();
-    let variable = ("HADOOP_CONF_DIR".into(), text(hadoop.path()).into());
-    options.environment.push(variable);
-    let cluster = spark.start(options).await;
+    let builder = spark.options(1).env("HADOOP_CONF_DIR", hadoop.path());
+    let cluster = spark.start(builder).await;
     cluster.api(0).upload_jar("threads", jar).await.unwrap();
     let context = Context::create(&cluster, "threads", &[("spark.master", "local[4]")]).await;
     for (class, on) in [

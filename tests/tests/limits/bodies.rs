@@ -1,14 +1,14 @@
 //! Bodies that cost far more than their length, and forms.
 
-use super::{MIB, Site, expect, filled, metric};
-use doyen_tests::cluster::{Cluster, Options};
+use super::{MIB, SmallServer, expect, filled, metric};
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::http::Call;
 use doyen_tests::program::find_doyen;
 use procfs::process::Process;
 use serde_json::{Map, json};
 
 /// The processor time of the thread that runs core, and that of the whole server.
-fn ticks(site: &Site) -> [u64; 2] {
+fn ticks(site: &SmallServer) -> [u64; 2] {
     let process = Process::new(site.pid().cast_signed()).unwrap();
     let stats = [process.task_main_thread().unwrap().stat(), process.stat()];
     stats
@@ -18,7 +18,7 @@ fn ticks(site: &Site) -> [u64; 2] {
 
 #[tokio::test]
 async fn sixty_thousand_settings_are_refused_without_the_thread_of_core() {
-    let site = Site::start("").await;
+    let site = SmallServer::start("").await;
     let conf: Map<_, _> = (0..60_000)
         .map(|n| (format!("key{n}"), json!("v")))
         .collect();
@@ -41,7 +41,7 @@ async fn sixty_thousand_settings_are_refused_without_the_thread_of_core() {
 
 #[tokio::test]
 async fn trees_count_against_the_budget_and_every_share_returns() {
-    let site = Site::start("doyen.request-memory = 40m").await;
+    let site = SmallServer::start("doyen.request-memory = 40m").await;
     let doubled = (1..18).map(|n| format!("a{n} = [${{a{0}}}, ${{a{0}}}]\n", n - 1));
     let doubled = format!("a0 = 1\n{}", doubled.collect::<String>());
     let keys: Map<_, _> = (0..3_000).map(|n| (n.to_string(), json!(0))).collect();
@@ -85,7 +85,7 @@ async fn the_default_budget_follows_the_limit_of_the_process() {
     // A file that this process has written may still be open in another test's child, and not run.
     doyen_tests::running::run(std::process::Command::new("install").args([&source, &limited]))
         .unwrap();
-    let cluster = Cluster::start(Options::new(&limited, 1)).await.unwrap();
+    let cluster = Fixture::servers_of(&limited, 1).start().await;
     assert_eq!(
         metric(&cluster.api(0), "doyen_request_memory_limit_bytes").await,
         64 * MIB
@@ -94,7 +94,7 @@ async fn the_default_budget_follows_the_limit_of_the_process() {
 
 #[tokio::test]
 async fn a_form_with_a_file_is_refused_with_the_remedy() {
-    let site = Site::start("").await;
+    let site = SmallServer::start("").await;
     let form = "--b\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n1,2\r\n--b--\r\n";
     for path in [
         "/data/x",

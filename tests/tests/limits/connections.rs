@@ -1,6 +1,6 @@
 //! Connections, open requests and followers.
 
-use super::{Site, assert_overloaded, expect};
+use super::{SmallServer, assert_overloaded, expect};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Call;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -28,7 +28,7 @@ pub(super) async fn status(stream: &mut TcpStream) -> u16 {
 #[tokio::test]
 async fn idle_connections_give_way_to_probes_and_a_follower_stays() {
     allow_connections();
-    let site = Site::start(PATIENT).await;
+    let site = SmallServer::start(PATIENT).await;
     let mut follower = site.stall("GET /events", 0).await;
     assert_eq!(status(&mut follower).await, 200);
     let mut idle = Vec::new();
@@ -49,7 +49,7 @@ async fn idle_connections_give_way_to_probes_and_a_follower_stays() {
 #[tokio::test]
 async fn one_user_cannot_take_all_open_requests_or_followers() {
     allow_connections();
-    let site = Site::start(&format!("{PATIENT}doyen.max-followers = 8")).await;
+    let site = SmallServer::start(&format!("{PATIENT}doyen.max-followers = 8")).await;
     let mut open = Vec::new();
     for number in 0..8 {
         let mut stream = site.stall("GET /events", 0).await;

@@ -6,13 +6,10 @@ mod readers;
 mod routes;
 mod store;
 
-use crate::access::support::{Server, TokenFile};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::SOON;
+use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile};
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::{procfs, wait};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -23,44 +20,42 @@ const MIB: usize = 1 << 20;
 
 /// A server with the budget that it takes in 256 MiB. Its peak is compared with that size: a limit of
 /// the kernel would apply to its drivers too. Alice makes the load, and Bob is her neighbour.
-struct Site {
-    server: Server,
+struct SmallServer {
+    server: Fixture,
     alice: Api,
     bob: Api,
     alices_token: String,
-    _tokens: TokenFile,
 }
 
-impl Site {
+impl SmallServer {
     async fn start(settings: &str) -> Self {
-        Self::start_with(Options::new(find_doyen(), 1), settings).await
+        Self::start_with(Fixture::servers(1), settings).await
     }
 
     async fn with_spark(settings: &str) -> Self {
-        let mut options = Options::new(find_doyen(), 1);
-        options.use_spark(&Need::Spark.python()).unwrap();
-        Self::start_with(options, settings).await
+        let builder = Fixture::servers(1).spark(&Need::Spark.python());
+        Self::start_with(builder, settings).await
     }
 
-    async fn start_with(mut options: Options, settings: &str) -> Self {
+    async fn start_with(builder: Builder, settings: &str) -> Self {
         let tokens = TokenFile::new();
         let [alices_token, bobs_token] = ["alice", "bob"].map(|user| tokens.add(user, &["*"]));
-        options.extra = format!(
-            "{}doyen.request-memory = 128m\n{settings}",
-            tokens.settings()
-        );
-        let server = Server::start_with(options).await;
+        let server = builder
+            .tokens(tokens)
+            .settings("doyen.request-memory = 128m")
+            .settings(settings)
+            .start_first()
+            .await;
         Self {
             alice: server.bearer(&alices_token),
             bob: server.bearer(&bobs_token),
             server,
             alices_token,
-            _tokens: tokens,
         }
     }
 
     fn pid(&self) -> u32 {
-        self.server.cluster.server(0).pid().unwrap()
+        self.server.server(0).pid().unwrap()
     }
 
     /// Sends the head of a request of Alice's, and neither sends nor reads more.
@@ -68,7 +63,7 @@ impl Site {
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(4096).unwrap();
         let mut stream = socket
-            .connect(self.server.cluster.server(0).http_address())
+            .connect(self.server.server(0).http_address())
             .await
             .unwrap();
         let token = &self.alices_token;

@@ -1,7 +1,7 @@
 //! Large statements, logs and rows.
 
 use super::connections::status;
-use super::{MIB, Site, expect, filled};
+use super::{MIB, SmallServer, expect, filled};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Call;
 use doyen_tests::livy::Session;
@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 /// Runs batch 0, whose log has so many numbered lines of 100 bytes.
-pub(super) async fn batch_with_log(site: &Site, lines: usize) {
+pub(super) async fn batch_with_log(site: &SmallServer, lines: usize) {
     let script = format!(
         "#!/usr/bin/env python3\nprint(*('%099d' % n for n in range({lines})), sep='\\n')\n"
     );
@@ -34,7 +34,7 @@ pub(super) async fn batch_with_log(site: &Site, lines: usize) {
 }
 
 /// Runs a query with 20 MB of rows in the context `sql`, which it creates. Returns its job.
-pub(super) async fn query(site: &Site) -> String {
+pub(super) async fn query(site: &SmallServer) -> String {
     site.alice.create_context("sql", &[]).await.unwrap();
     site.alice
         .wait_context("sql", &["RUNNING"], SOON * 2)
@@ -52,7 +52,7 @@ pub(super) async fn query(site: &Site) -> String {
 #[needs(Spark)]
 #[tokio::test]
 async fn a_long_log_of_a_batch_arrives_whole() {
-    let site = Site::with_spark("").await;
+    let site = SmallServer::with_spark("").await;
     batch_with_log(&site, 20_000).await;
     let read = async |query: &str| {
         let page = expect(
@@ -76,7 +76,7 @@ async fn a_long_log_of_a_batch_arrives_whole() {
 #[needs(Spark)]
 #[tokio::test]
 async fn long_statements_and_large_outputs_arrive_whole_and_in_order() {
-    let site = Site::with_spark("").await;
+    let site = SmallServer::with_spark("").await;
     let session = Session::create(&site.alice, &json!({})).await.unwrap();
     let text = "\"é\"\n".repeat(300_000);
     let code = format!("print('''{text}.''')");
@@ -107,7 +107,7 @@ async fn long_statements_and_large_outputs_arrive_whole_and_in_order() {
 #[needs(Heavy, Spark)]
 #[tokio::test]
 async fn a_statement_has_50_mib_and_stalled_readers_of_rows_leave_room_for_others() {
-    let site = Site::with_spark("doyen.request-memory = 160m").await;
+    let site = SmallServer::with_spark("doyen.request-memory = 160m").await;
     let rows = format!("/jobs/{}/rows?format=arrow", query(&site).await);
     let session = Session::create(&site.alice, &json!({"conf": {"doyen.context": "sql"}}))
         .await

@@ -1,7 +1,7 @@
 //! Every route gets its largest request, or is asked for its largest response, 64 times at once.
 
 use super::readers::{batch_with_log, query};
-use super::{MIB, Site, expect, filled};
+use super::{MIB, SmallServer, expect, filled};
 use crate::access::routes::documented;
 use doyen_tests::api::encode;
 use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context};
@@ -147,7 +147,7 @@ const PAGES: &str = "cluster contexts contexts/sql jobs?limit=10000 jobs/{id} bi
                      binaries/quick data data/{name} sql?job={query} ?overview";
 
 /// Makes large objects. Returns what stands for each placeholder of a path.
-async fn objects(site: &Site) -> Vec<(&'static str, String)> {
+async fn objects(site: &SmallServer) -> Vec<(&'static str, String)> {
     let alice = &site.alice;
     prepare_process_context(alice).await.unwrap();
     let script = "#!/bin/sh\nx() { head -c $1 /dev/zero | tr '\\0' x; }\nx 13000000\n\
@@ -195,7 +195,7 @@ async fn objects(site: &Site) -> Vec<(&'static str, String)> {
 
 #[tokio::test]
 async fn every_route_has_a_row() {
-    let site = Site::start("").await;
+    let site = SmallServer::start("").await;
     let routes = ROUTES.iter().map(|row| row.0.split('?').next().unwrap());
     let routes: BTreeSet<_> = routes.chain([LEAVE]).map(str::to_owned).collect();
     assert_eq!(routes, documented(&site.bob).await);
@@ -204,7 +204,7 @@ async fn every_route_has_a_row() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_largest_requests_of_every_route_fit_into_256_mib() {
-    let site = Site::with_spark(SETTINGS).await;
+    let site = SmallServer::with_spark(SETTINGS).await;
     let objects = objects(&site).await;
     let epoch = site.bob.cluster().await.unwrap().epoch;
     let resolved = |path: &str| {

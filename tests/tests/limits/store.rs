@@ -1,12 +1,10 @@
 //! A flood beyond the capacity of a real store.
 
-use crate::access::support::TokenFile;
-use doyen_tests::cluster::{Options, ThrottledCluster};
+use doyen_tests::cluster::ThrottledCluster;
 use doyen_tests::events::now_ms;
-use doyen_tests::fixtures::SOON;
+use doyen_tests::fixtures::{Fixture, SOON, TokenFile};
 use doyen_tests::http::{Call, Client};
 use doyen_tests::load::flood::{Answer, count_answers, offer};
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::throttle::Protocol;
 use futures_util::future::join_all;
 use std::time::{Duration, Instant};
@@ -32,11 +30,12 @@ async fn answers_to(client: &Client, per_second: f64) -> Vec<String> {
 
 /// Two servers on a small store, and alice and bob as clients of the second.
 async fn start(tokens: &TokenFile) -> (ThrottledCluster, [Client; 2]) {
-    let logins = ["alice", "bob"].map(|user| format!("Bearer {}", tokens.add(user, &["*"])));
-    let mut options = Options::new(find_doyen(), 2);
-    options.extra = tokens.settings();
-    options.authorization = Some(logins[1].clone());
-    let site = ThrottledCluster::start(options, Protocol::Embedded, 100);
+    let users = ["alice", "bob"].map(|user| tokens.add(user, &["*"]));
+    let logins = users.each_ref().map(|token| format!("Bearer {token}"));
+    let builder = Fixture::servers(2)
+        .settings(tokens.settings())
+        .bearer(&users[1]);
+    let site = ThrottledCluster::start(builder.into_options(), Protocol::Embedded, 100);
     let site = site.await.unwrap();
     let address = site.cluster.server(1).http_address();
     (

@@ -9,9 +9,7 @@ use doyen::config::BinaryKind;
 use doyen::storage::binaries::postgres::PostgresBinaries;
 use doyen_runtime::store::conformance::check_binaries;
 use doyen_runtime::store::{BinaryDao, BinaryError, Content};
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{CONTEXT, SOON, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, stop_clean};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::proxy::Proxy;
 use doyen_tests::wait;
@@ -110,13 +108,12 @@ async fn one_database_serves_a_cluster_with_the_sql_classes_of_spark_jobserver()
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into())
         .await
         .unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.extra = format!(
+    let builder = Fixture::servers(2).settings(format!(
         "spark.jobserver {{ metadatadao.class = spark.jobserver.io.MetaDataSqlDAO\n\
          sqldao.jdbc {{ url = \"jdbc:postgresql://{}/postgres\", user = doyen, password = x }} }}",
         proxy.address()
-    );
-    let cluster = run_a_job(options).await;
+    ));
+    let cluster = run_a_job(builder).await;
     server
         .sql("SELECT 1 / (count(*) >= 3)::int FROM doyen_objects")
         .unwrap();

@@ -8,9 +8,7 @@ use doyen::config::BinaryKind;
 use doyen::storage::binaries::s3::S3Binaries;
 use doyen_runtime::store::conformance::check_binaries;
 use doyen_runtime::store::{BinaryDao, BinaryError};
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{CONTEXT, SOON, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, stop_clean};
 use doyen_tests::services::minio::{BUCKET, KEY_ID, Minio, SECRET};
 use doyen_tests::services::proxy::{Proxy, Way};
 use doyen_tests::wait;
@@ -99,18 +97,16 @@ async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
 async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see() {
     let server = Minio::start().await.unwrap();
     let proxy = Proxy::start(server.address).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.extra = format!(
+    let builder = Fixture::servers(2).settings(format!(
         "doyen.s3 {{ url = \"s3://{BUCKET}\", endpoint = \"http://{}\", credentials = environment }}",
         proxy.address()
-    );
+    ));
     let keys = [
         ("AWS_ACCESS_KEY_ID", KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_SESSION_TOKEN", ""),
     ];
-    options.environment = keys.map(|(name, key)| (name.into(), key.into())).into();
-    let cluster = run_a_job(options).await;
+    let cluster = run_a_job(builder.envs(keys)).await;
     let api = cluster.api(0);
     let readiness = api.get("/readyz").await.unwrap().text();
     assert!(!readiness.contains("bucket-unsafe"), "{readiness}");
@@ -132,18 +128,14 @@ async fn drivers_take_the_servers_proxy_whose_password_nobody_sees() {
     let proxy = Proxy::start(server.address).await.unwrap();
     let closed = Proxy::start(server.address).await.unwrap();
     closed.set(Way::Cut);
-    let mut options = Options::new(find_doyen(), 2);
-    options.extra = format!(
+    let builder = Fixture::servers(2).settings(format!(
         "doyen.s3 {{ url = \"s3://{BUCKET}\", endpoint = \"http://{}\", credentials-file = {:?} }}",
         closed.address(),
         server.credentials_file()
-    );
+    ));
     let url = format!("http://anna:hunter2@{}", proxy.address());
-    options.environment = vec![
-        ("HTTP_PROXY".into(), url),
-        ("NO_PROXY".into(), String::new()),
-    ];
-    let cluster = run_a_job(options).await;
+    let builder = builder.env("HTTP_PROXY", url).env("NO_PROXY", "");
+    let cluster = run_a_job(builder).await;
     let driver = doyen_tests::fixtures::drivers(&cluster)[0];
     let environment = fs::read(format!("/proc/{driver}/environ")).unwrap();
     assert!(!String::from_utf8_lossy(&environment).contains("hunter2"));

@@ -7,12 +7,12 @@ mod stores;
 
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{CONTEXT, cluster_with, prepare_process_context};
+use doyen_tests::fixtures::{CONTEXT, Fixture, cluster_with, prepare_process_context};
 use doyen_tests::http::Reply;
 use serde_json::json;
 
 /// Servers with the process context and the demo's jobs.
-async fn prepared(servers: usize, extra: &str) -> Cluster {
+async fn prepared(servers: usize, extra: &str) -> Fixture {
     let cluster = cluster_with(servers, extra).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     cluster

@@ -1,16 +1,15 @@
 //! Logs, events and pages on the stores of several hosts.
 
 use super::{get, header, open_gate, start_script};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, prepare_process_context, stop_clean};
+use doyen_tests::fixtures::{
+    Builder, CONTEXT, Fixture, prepare_process_context, start_zookeeper, stop_clean,
+};
 use doyen_tests::follow::Follower;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use std::time::Duration;
 
-async fn work_is_seen(options: Options) {
-    let cluster = Cluster::start(options).await.unwrap();
+async fn work_is_seen(builder: Builder) {
+    let cluster = builder.start().await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let other = cluster.api(1);
     let events = Follower::open(&other, "/events?status=FINISHED").await;
@@ -41,7 +40,7 @@ async fn work_is_seen(options: Options) {
 }
 
 /// With so many contexts, a list asks the store which of them have jobs.
-async fn live_jobs_are_listed_among_many_contexts(cluster: Cluster) {
+async fn live_jobs_are_listed_among_many_contexts(cluster: Fixture) {
     let mut contexts: Vec<String> = (0..17).map(|number| format!("idle-{number}")).collect();
     let api = cluster.api(cluster.len() - 1);
     for name in &contexts {
@@ -66,7 +65,7 @@ async fn live_jobs_are_listed_among_many_contexts(cluster: Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_jobs_are_listed_among_many_contexts_of_the_embedded_store() {
-    let cluster = Cluster::start(Options::new(find_doyen(), 1)).await.unwrap();
+    let cluster = Fixture::servers(1).start().await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     live_jobs_are_listed_among_many_contexts(cluster).await;
 }
@@ -74,21 +73,15 @@ async fn live_jobs_are_listed_among_many_contexts_of_the_embedded_store() {
 #[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_is_seen_through_zookeeper() {
-    let wanted = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    let store = ZooKeeper::start(wanted, &mut |_| {}).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_zookeeper(&store.connection_string());
-    work_is_seen(options).await;
+    let store = start_zookeeper().await;
+    let builder = Fixture::servers(2).zookeeper(&store.connection_string());
+    work_is_seen(builder).await;
 }
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_is_seen_through_postgresql() {
     let store = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_postgres(&store.url(store.port));
-    work_is_seen(options).await;
+    let builder = Fixture::servers(2).postgres(&store.url(store.port));
+    work_is_seen(builder).await;
 }

@@ -1,12 +1,11 @@
 //! The tarball and the Debian package, built from the debug programs.
 
 use super::{built, output, refusal};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, drivers, prepare_process_context, stop_clean};
+use doyen_tests::fixtures::{CONTEXT, Fixture, drivers, prepare_process_context, stop_clean};
 use doyen_tests::needs::Need;
-use doyen_tests::ports;
 use doyen_tests::program::{find_doyen, root};
 use doyen_tests::services::spark;
+use doyen_tests::{cli, ports};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -156,7 +155,7 @@ async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() 
     let doyen = prefix.join("bin/doyen");
     let start = format!("ExecStart={} server", doyen.display());
     assert_holds(&prefix.join("lib/systemd/system/doyen@.service"), &[&start]);
-    let cluster = Cluster::start(Options::new(&doyen, 1)).await.unwrap();
+    let cluster = Fixture::servers_of(&doyen, 1).start().await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
     let driver = drivers(&cluster)[0];
@@ -175,7 +174,7 @@ async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() 
 #[test]
 fn every_key_of_the_example_configuration_is_known() {
     let example = fs::read_to_string(root().join("docs/deploy/doyen.conf")).unwrap();
-    let keys = output(Command::new(find_doyen()).args(["config", "keys", "--json"]));
+    let keys = output(&mut cli::doyen("config keys --json"));
     let is_setting = |line: &&str| line.starts_with(|c: char| c.is_ascii_lowercase());
     let settings = example.lines().map(|line| line.trim_start_matches('#'));
     for setting in settings.filter(is_setting) {

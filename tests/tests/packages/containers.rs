@@ -4,14 +4,12 @@
 use super::output;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context};
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, Running};
-use doyen_tests::{leftovers, ports, wait};
+use doyen_tests::{cli, leftovers, ports, wait};
 use serde_json::{Value, json};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::process::Command;
 use tempfile::TempDir;
 
 /// Three servers, on 127.0.0.1 to 127.0.0.3.
@@ -69,17 +67,13 @@ impl Containers {
                 .replace("/etc/doyen/secrets", &self.text_of("secrets"));
             let file = self.path(&format!("{name}.conf"));
             fs::write(&file, text).unwrap();
-            let doyen = |words: &[&str]| {
-                let mut command = Command::new(find_doyen());
-                command
-                    .args(words)
-                    .arg("--config")
-                    .arg(&file)
-                    .env(variable, &host);
+            let doyen = |line| {
+                let mut command = cli::doyen(line);
+                command.arg("--config").arg(&file).env(variable, &host);
                 command
             };
-            assert_all_known(&output(&mut doyen(&["config", "check", "--json"])));
-            let server = Running::start(doyen(&["server"]), self.folder.path(), name);
+            assert_all_known(&output(&mut doyen("config check --json")));
+            let server = Running::start(doyen("server"), self.folder.path(), name);
             self.servers.push(server.unwrap());
         }
     }

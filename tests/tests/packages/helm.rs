@@ -6,8 +6,9 @@ mod spark;
 use super::containers::{Containers, assert_all_known};
 use super::{output, refusal};
 use doyen_tests::api::Api;
+use doyen_tests::cli;
 use doyen_tests::http::{Call, Client};
-use doyen_tests::program::{find_doyen, root};
+use doyen_tests::program::root;
 use doyen_tests::services::conda;
 use doyen_tests::services::kubernetes::{ADMIN, Kubernetes};
 use doyen_tests::services::postgres::Postgres;
@@ -51,8 +52,7 @@ fn template(home: &Path, values: &str) -> Command {
 /// Creates the token file of the volume `secrets`; the token.
 fn create_token(secrets: &Path) -> String {
     fs::create_dir_all(secrets).unwrap();
-    let mut command = Command::new(find_doyen());
-    command.args(["token", "create", "admin", "--permissions", "*", "--file"]);
+    let mut command = cli::doyen("token create admin --permissions * --file");
     output(command.arg(secrets.join("tokens")))
         .trim()
         .to_owned()
@@ -302,10 +302,8 @@ fn every_store_and_login_of_the_chart_passes_config_check() {
         let volume = folder.path().display().to_string();
         let config = config.replace("/var/lib/doyen-binaries", &volume);
         fs::write(&file, config.replace("/var/lib/doyen", &volume)).unwrap();
-        let mut check = Command::new(find_doyen());
-        check
-            .args(["config", "check", "--json", "--config"])
-            .arg(file);
+        let mut check = cli::doyen("config check --json --config");
+        check.arg(file);
         assert_all_known(&output(check.env("POD_NAME", "jobs-doyen-0")));
     }
 }

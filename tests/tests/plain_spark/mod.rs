@@ -16,8 +16,8 @@ mod warm;
 
 use crate::connect::start_servers;
 use crate::jvm::libraries::fetch;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::stop_clean;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture, stop_clean};
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
@@ -31,11 +31,9 @@ use std::time::Duration;
 /// Below nextest's limit, so that a run that is still shrinking shows what it has found.
 const WITHIN: Duration = Duration::from_secs(800);
 
-fn options(python: Need) -> Options {
+fn options(python: Need) -> Builder {
     jvm::install_connect(find_doyen(), &python.python()).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(python.python());
-    options
+    Fixture::servers(1).python(python.python())
 }
 
 fn delta_option() -> String {
@@ -43,17 +41,17 @@ fn delta_option() -> String {
     format!("--delta={}", jars.display())
 }
 
-async fn compare(options: Options, arguments: &[&str]) {
-    compare_with(options, arguments, &[]).await;
+async fn compare(builder: Builder, arguments: &[&str]) {
+    compare_with(builder, arguments, &[]).await;
 }
 
 /// The plain Spark gets these variables.
-async fn compare_with(mut options: Options, arguments: &[&str], variables: &[(String, String)]) {
+async fn compare_with(builder: Builder, arguments: &[&str], variables: &[(String, String)]) {
     let folder = tempfile::tempdir().unwrap();
-    let mut python = Command::new(options.python.as_ref().unwrap());
+    let mut python = Command::new(builder.options().python.as_ref().unwrap());
     python.envs(variables.iter().cloned());
-    options.extra += "spark.context-settings.context-init-timeout = 300s\n";
-    let (cluster, gateways) = start_servers(options).await;
+    let builder = builder.settings("spark.context-settings.context-init-timeout = 300s\n");
+    let (cluster, gateways) = start_servers(builder).await;
     let gateway = format!("--gateway={}", gateways[0]);
     let all = [arguments, &[gateway.as_str()]].concat();
     run_checks(&cluster, python, "compare.py", &all, folder.path()).await;
@@ -136,23 +134,17 @@ async fn spark_4_3_agrees() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_agree_on_a_spark_3_without_hadoop_and_with_java_21() {
     let folder = tempfile::tempdir().unwrap();
-    let mut options = options(Need::Connect);
+    let builder = options(Need::Connect);
     let home = folder.path().join("spark");
     copy_without_hadoop(&spark::home(&Need::Connect.python()).unwrap(), &home);
     let java = conda::java_home(conda::JAVA_21).unwrap();
-    for (name, path) in [
-        ("SPARK_HOME", home.as_path()),
-        ("JAVA_HOME", java.as_path()),
-    ] {
-        let variable = (name.to_owned(), path.display().to_string());
-        options.environment.push(variable);
-    }
+    let builder = builder.env("SPARK_HOME", &home).env("JAVA_HOME", java);
     // An empty folder, so that the JVM part is compiled against this Spark.
     let built = folder.path().join("jvm").display().to_string();
-    options.extra += &format!(
+    let builder = builder.settings(format!(
         "spark.context-settings.doyen {{ jvm-dir = {built:?}, class-data-sharing = off }}\n"
-    );
-    compare(options, &["--short", "values"]).await;
+    ));
+    compare(builder, &["--short", "values"]).await;
 }
 
 /// As Spark's download "without Hadoop" is set up.

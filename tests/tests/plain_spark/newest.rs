@@ -5,9 +5,8 @@
 //! until you remove it from `target/services/conda`.
 
 use super::{compare_with, options, warm};
-use doyen_tests::cluster::Options;
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::conda;
 
 fn java_of(need: Need) -> [(String, String); 1] {
@@ -16,15 +15,14 @@ fn java_of(need: Need) -> [(String, String); 1] {
 }
 
 async fn starts_warm(need: Need) {
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(need.python());
-    options.environment.extend(java_of(need));
-    warm::compare_with(options, &["state", "leftovers", "kill"], &java_of(need)).await;
+    let builder = Fixture::servers(1)
+        .python(need.python())
+        .envs(java_of(need));
+    warm::compare_with(builder, &["state", "leftovers", "kill"], &java_of(need)).await;
 }
 
 async fn agrees(need: Need) {
-    let mut options = options(need);
-    options.environment.extend(java_of(need));
+    let options = options(need).envs(java_of(need));
     compare_with(options, &["--short", "sequences", "values"], &java_of(need)).await;
 }
 

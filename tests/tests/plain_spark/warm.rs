@@ -7,7 +7,7 @@
 
 use super::{WITHIN, delta_option, options, run_checks};
 use anyhow::ensure;
-use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::{Builder, Fixture};
 use doyen_tests::hosts::Host;
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
@@ -41,28 +41,30 @@ fn write_site(folder: &Path) -> String {
     folder.join("site").display().to_string()
 }
 
-async fn compare(options: Options, arguments: &[&str]) {
-    compare_with(options, arguments, &[]).await;
+async fn compare(builder: Builder, arguments: &[&str]) {
+    compare_with(builder, arguments, &[]).await;
 }
 
 /// The plain Spark gets these variables.
 pub(super) async fn compare_with(
-    mut options: Options,
+    mut builder: Builder,
     arguments: &[&str],
     variables: &[(String, String)],
 ) {
     let folder = tempfile::tempdir().unwrap();
-    let mut python = Command::new(options.python.as_ref().unwrap());
+    let mut python = Command::new(builder.options().python.as_ref().unwrap());
     python.envs(variables.iter().cloned());
-    options.extra += POOL;
+    builder = builder.settings(POOL);
     if arguments.contains(&"state") {
-        let site = ("SPARK_CONF_DIR".to_owned(), write_site(folder.path()));
-        options.environment.push(site);
+        builder = builder.env("SPARK_CONF_DIR", write_site(folder.path()));
     }
     if arguments.contains(&"kill") {
-        options.extra += &format!("doyen.spark-ui.port = {}\n", ports::free(1).unwrap()[0]);
+        builder = builder.settings(format!(
+            "doyen.spark-ui.port = {}\n",
+            ports::free(1).unwrap()[0]
+        ));
     }
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = builder.prepare();
     // For `doyen.engine-user`.
     for path in [folder.path(), cluster.path()] {
         fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
@@ -76,8 +78,7 @@ pub(super) async fn compare_with(
 #[needs(Heavy, Connect, Jdk, Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_agrees_under_an_engine_user() {
-    let mut options = options(Need::Connect);
-    options.extra += "doyen.engine-user = nobody\n";
+    let options = options(Need::Connect).settings("doyen.engine-user = nobody\n");
     let id = run(Command::new("id").args(["-u", "nobody"])).unwrap();
     compare(options, &["--user-id", id.trim(), "state"]).await;
 }
@@ -99,11 +100,12 @@ async fn a_library_that_keeps_the_warm_up_is_refused() {
     files.push((codecs.to_owned(), b"Keeper".to_vec()));
     let jar = folder.path().join("keeper.jar");
     fs::write(&jar, wheel::zip(&files).unwrap()).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(python);
-    options.extra += POOL;
-    options.extra += &format!("doyen.spares.warm.settings.spark.driver.extraClassPath = {jar:?}\n");
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let settings = format!("doyen.spares.warm.settings.spark.driver.extraClassPath = {jar:?}\n");
+    let mut cluster = Fixture::servers(1)
+        .python(python)
+        .settings(POOL)
+        .settings(settings)
+        .prepare();
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
     let api = cluster.api(0);

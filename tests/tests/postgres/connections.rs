@@ -4,9 +4,7 @@ use super::{STORE_CALL, open, reports, server};
 use crate::health::{assert_gone, assert_named};
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, create_spark_context as create, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, SOON, create_spark_context as create, stop_clean};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::wait;
 
@@ -22,10 +20,8 @@ pub(super) fn ordinary_user(server: &Postgres) -> String {
     server.url(server.port).replace("doyen@", "site@")
 }
 
-pub(super) async fn site(url: &str, servers: usize) -> Cluster {
-    let mut options = Options::new(find_doyen(), servers);
-    options.use_postgres(url);
-    Cluster::start(options).await.unwrap()
+pub(super) async fn site(url: &str, servers: usize) -> Fixture {
+    Fixture::servers(servers).postgres(url).start().await
 }
 
 async fn expect_warning(api: &Api, words: &str, is_expected: bool) {
@@ -73,7 +69,7 @@ async fn the_limit_of_a_role_or_database_is_named_until_it_is_raised() {
 }
 
 /// Creates the one context that the store has room for, and then one more.
-async fn overfill(cluster: Cluster, cause: &str) {
+async fn overfill(cluster: Fixture, cause: &str) {
     let api = cluster.api(cluster.len() - 1);
     create(&api, "last", PROCESS, SOON).await.unwrap();
     expect_refusal(&api, cause).await;
@@ -107,11 +103,12 @@ async fn the_limits_of_pgbouncer_are_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_store_of_binaries_is_a_warning_and_refuses_no_context() {
     let server = server().await;
-    let mut options = Options::new(find_doyen(), 1);
     let url = ordinary_user(&server);
-    options.extra = format!("doyen {{ binary-store = postgres, postgres.url = \"{url}\" }}\n");
+    let builder = Fixture::servers(1).settings(format!(
+        "doyen {{ binary-store = postgres, postgres.url = \"{url}\" }}\n"
+    ));
     server.sql("ALTER ROLE site CONNECTION LIMIT 1").unwrap();
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = builder.start().await;
     let api = cluster.api(0);
     expect_warning(&api, "no connection left", true).await;
     create(&api, "next", PROCESS, SOON).await.unwrap();
@@ -126,12 +123,12 @@ async fn a_refused_password_is_named_while_old_connections_work() {
     server.set_password("site", "old").unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "old").unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_postgres(&server.url(server.port).replace("doyen@", "site@"));
-    options.extra += &format!("doyen.postgres.password-file = {:?}\n", file.path());
+    let settings = format!("doyen.postgres.password-file = {:?}\n", file.path());
+    let builder = Fixture::servers(1)
+        .postgres(&server.url(server.port).replace("doyen@", "site@"))
+        .settings(settings);
     // A slow machine must not cost the server its connection.
-    options.extra += PATIENT;
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = builder.settings(PATIENT).start().await;
     let api = cluster.api(0);
     server.set_password("site", "new").unwrap();
     let remedy = "doyen.postgres.password-file";

@@ -3,9 +3,7 @@
 use super::{STORE_CALL, commit, has, open, reports, server};
 use doyen::store::postgres::PostgresStore;
 use doyen_runtime::store::MetaDataDao;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, drivers, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, drivers, prepare_process_context, stop_clean};
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::proxy::{Proxy, Way};
 use doyen_tests::{procfs, wait};
@@ -141,9 +139,7 @@ async fn lost_commits_are_found_even_after_others_have_committed_more() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_lost_commits_all_processes_exit_and_restarted_servers_repair_and_report_it() {
     let mut pair = Pair::start().await;
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_postgres(&pair.url());
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(2).postgres(&pair.url()).start().await;
     pair.replicate(&pair.store(), "marker").await;
     pair.replication.set(Way::Cut);
     prepare_process_context(&cluster.api(0)).await.unwrap();
@@ -185,10 +181,11 @@ async fn after_lost_commits_all_processes_exit_and_restarted_servers_repair_and_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_server() {
     let mut pair = Pair::start().await;
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_postgres(&pair.url());
-    options.extra += crate::driver_access::THROUGH_SERVERS;
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(1)
+        .postgres(&pair.url())
+        .settings(crate::driver_access::THROUGH_SERVERS)
+        .start()
+        .await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
     // The standby knows the driver as the owner, so no fence would end it.

@@ -2,17 +2,15 @@
 
 use crate::health::assert_named;
 use doyen_support::health::Cause;
-use doyen_tests::cluster::Options;
-use doyen_tests::fixtures::{CONTEXT, SOON, drivers, stop_clean};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, drivers, stop_clean};
 use doyen_tests::lost_commits::LossySite;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, send};
 use std::time::{Duration, Instant};
 
 /// With a job that runs until `finish` is called.
 async fn with_running_job(servers: usize) -> (LossySite, String, Vec<String>) {
-    let options = Options::new(find_doyen(), servers);
-    let mut site = LossySite::start(options).await.unwrap();
+    let builder = Fixture::servers(servers);
+    let mut site = LossySite::start(builder.into_options()).await.unwrap();
     let api = site.cluster.api(0);
     site.client.hold_jobs(true).unwrap();
     let job = site.client.submit(&api, "0").await.unwrap();

@@ -1,10 +1,9 @@
 //! Configuration keys, from `doyen config keys`.
 
 use super::{check, code, table, text};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli;
 use doyen_tests::running::run;
 use serde_json::Value;
-use std::process::Command;
 
 const PAGE: &str = "reference/configuration.md";
 
@@ -83,7 +82,7 @@ fn by_subject(mut rows: Vec<[String; 3]>) -> String {
 
 #[test]
 fn used_older_and_ignored() {
-    let keys = run(Command::new(find_doyen()).args(["config", "keys", "--json"])).unwrap();
+    let keys = run(&mut cli::doyen("config keys --json")).unwrap();
     let mut used = Vec::new();
     let mut older = Vec::new();
     let mut ignored = Vec::new();

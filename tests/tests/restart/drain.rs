@@ -4,8 +4,8 @@ use super::{Job, assert_has, context_is, create};
 use crate::health::{assert_gone, assert_named};
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, drivers, stop_clean};
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::program::{Release, find_doyen};
 use doyen_tests::running::{Fault, send};
 use doyen_tests::wait;
@@ -19,12 +19,7 @@ const LOCAL: (&str, &str) = ("doyen.placement", "local");
 const SUPERVISE: (&str, &str) = ("spark.driver.supervise", "true");
 
 fn spawn(cluster: &Cluster, via: usize, line: &str) -> Child {
-    Command::new(find_doyen())
-        .args(line.split(' '))
-        .arg(format!(
-            "--url=http://{}",
-            cluster.server(via).http_address()
-        ))
+    Command::from(cluster.doyen_at(via, line))
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
@@ -214,7 +209,7 @@ async fn only_a_stated_timeout_changes_the_deadline() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_holder_fails_the_command_and_a_released_driver_is_killed() {
     let released = Release::Commit1b809747.program().unwrap();
-    let mut cluster = Cluster::start(Options::new(&released, 2)).await.unwrap();
+    let mut cluster = Fixture::servers_of(&released, 2).start().await;
     let holder = cluster.holder().await.unwrap();
     let other = 1 - holder;
     cluster.stop(other).await.unwrap();

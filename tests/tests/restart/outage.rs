@@ -1,12 +1,12 @@
 //! Two minutes without the store restart no context that has the default lease.
 
 use super::{JOB, Job, assert_has, context_is};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster_with, stop_clean};
-use doyen_tests::program::{find_doyen, root};
+use doyen_tests::fixtures::{
+    Builder, CONTEXT, Fixture, SOON, cluster_with, start_zookeeper, stop_clean,
+};
+use doyen_tests::program::root;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::services::proxy::{Proxy, Way};
-use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use std::time::Duration;
 const OUTAGE: Duration = Duration::from_secs(135);
 
 /// The store is behind the proxy, which fails in this way.
-async fn outlasts(mut options: Options, access: &str, proxy: &Proxy, way: Way) {
-    options.extra.push_str(&format!(
+async fn outlasts(builder: Builder, access: &str, proxy: &Proxy, way: Way) {
+    let settings = format!(
         "doyen.driver-access = {access}\nspark.driver.supervise = true\n\
          spark.contexts.{CONTEXT}.doyen.engine = process\n"
-    ));
-    let cluster = Cluster::start(options).await.unwrap();
+    );
+    let cluster = builder.settings(settings).start().await;
     let api = cluster.api(0);
     api.upload_executable("job", JOB).await.unwrap();
     context_is(&api, "RUNNING", 1).await;
@@ -47,23 +47,18 @@ async fn on_postgres(access: &str, way: Way) {
     let store = Postgres::start().await.unwrap();
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, store.port));
     let proxy = Proxy::start(address).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_postgres(&store.url(proxy.address().port()));
-    options.extra.push_str("doyen.binary-store = postgres\n");
-    outlasts(options, access, &proxy, way).await;
+    let builder = Fixture::servers(2)
+        .postgres(&store.url(proxy.address().port()))
+        .settings("doyen.binary-store = postgres\n");
+    outlasts(builder, access, &proxy, way).await;
 }
 
 #[tokio::main(worker_threads = 1)]
 async fn on_zookeeper(access: &str, way: Way) {
-    let single = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    let store = ZooKeeper::start(single, &mut |_| ()).await.unwrap();
+    let store = start_zookeeper().await;
     let proxy = Proxy::start(store.servers()[0].address()).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_zookeeper(&proxy.address().to_string());
-    outlasts(options, access, &proxy, way).await;
+    let builder = Fixture::servers(2).zookeeper(&proxy.address().to_string());
+    outlasts(builder, access, &proxy, way).await;
 }
 
 #[needs(Heavy, Postgres, Java)]

@@ -6,11 +6,9 @@ use doyen_support::health::Cause;
 use doyen_support::time::{instant, now};
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{CONTEXT, SOON, cluster, drivers, stop_clean};
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, run, send};
 use doyen_tests::wait;
 use serde_json::Value;
-use std::process::Command;
 
 async fn until_silent(api: &Api, expected: bool) -> Value {
     let shown = wait::until("the driver's silence is as expected", SOON, async || {
@@ -45,10 +43,8 @@ async fn only_the_context_of_a_paused_driver_is_shown_as_silent_until_it_resumes
     for page in ["/console/contexts", "/console/contexts/work"] {
         until_page_has(&api, page, "driver silent").await;
     }
-    let url = format!("--url=http://{}", cluster.server(0).http_address());
-    for verb in [&["list"][..], &["show", CONTEXT]] {
-        let mut command = Command::new(find_doyen());
-        let printed = run(command.arg("contexts").args(verb).arg(&url)).unwrap();
+    for verb in ["list", &format!("show {CONTEXT}")] {
+        let printed = run(&mut cluster.doyen_at(0, &format!("contexts {verb}"))).unwrap();
         assert!(printed.contains("(driver silent since 2"), "{printed}");
     }
     send(driver, Fault::Continue).unwrap();

@@ -2,15 +2,12 @@
 
 use super::doyen;
 use doyen_support::hex::hex;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::SOON;
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::running::run;
 use doyen_tests::wait;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use sha2::{Digest, Sha256};
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -84,20 +81,14 @@ fn write_released_authority(site: &Path) {
 #[needs(OpenSsl)]
 #[tokio::test]
 async fn a_client_of_tls_1_2_with_only_p_256_connects_also_after_an_older_site_has_renewed() {
-    let mut cluster = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+    let mut cluster = Fixture::servers(1).prepare();
     doyen(cluster.path(), "init --hosts 127.0.0.1 --dir new", 0);
     let site = cluster.path().join("new");
     let own = site.join("hosts/127.0.0.1/host");
-    let mut config = File::options()
-        .append(true)
-        .open(&cluster.server(0).config)
-        .unwrap();
+
     let [certificate, key] = ["crt", "key"].map(|ending| own.with_extension(ending));
-    writeln!(
-        config,
-        "\ndoyen.tls {{ certificate-file = {certificate:?}, key-file = {key:?} }}"
-    )
-    .unwrap();
+    let tls = format!("doyen.tls {{ certificate-file = {certificate:?}, key-file = {key:?} }}");
+    cluster.configure(0, &tls);
     cluster.start_server(0).unwrap();
     let connect = format!(
         "s_client -tls1_2 -groups X25519:P-256 -verify_return_error -CAfile common/ca.crt -connect {}",

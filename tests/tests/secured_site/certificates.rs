@@ -3,9 +3,7 @@
 use super::doyen;
 use crate::doctor::Report;
 use Found::{AtLoad, ByAll, ByBrowsers, ByMembers, WithAuthority};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, SOON, stop_clean};
 use doyen_tests::running::{Running, run};
 use doyen_tests::{ports, wait};
 use std::path::Path;
@@ -156,16 +154,14 @@ fn config_check_and_the_client_name_every_flaw() {
 async fn doctor_checks_its_own_certificates_and_both_directions_to_a_peer() {
     let folder = certificates();
     let folder = folder.path();
-    let mut site = Cluster::prepare(Options::new(find_doyen(), 4)).unwrap();
+    let mut site = Fixture::servers(4).prepare();
     let peers = [
         member(folder, "good", "ca"),
         member(folder, "wrong-name", "ca"),
         Vec::new(),
     ];
     for (index, settings) in (1..).zip(peers) {
-        let file = &site.server(index).config;
-        let text = std::fs::read_to_string(file).unwrap() + "\n" + &settings.join("\n");
-        std::fs::write(file, text).unwrap();
+        site.configure(index, &settings.join("\n"));
         site.start_server(index).unwrap();
     }
     for index in 1..4 {

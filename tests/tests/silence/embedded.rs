@@ -7,10 +7,9 @@ use super::protocol::find;
 use doyen::store::embedded::EmbeddedStore;
 use doyen::store::zookeeper::Watched;
 use doyen_core::store::key::Key;
+use doyen_tests::cli;
 use doyen_tests::fixtures::SOON;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::Running;
-use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -62,10 +61,8 @@ async fn check_store(reads_large: bool) {
         folder,
         reads_large,
     };
-    let mut command = Command::new(find_doyen());
-    command
-        .args(["store", "--data-dir"])
-        .arg(store.folder.path());
+    let mut command = cli::doyen("store --data-dir");
+    command.arg(store.folder.path());
     let _process = Running::start(command, store.folder.path(), "process").unwrap();
     check("the embedded store", &store).await;
 }

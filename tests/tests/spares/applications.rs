@@ -5,10 +5,9 @@ use crate::connect::mock::with_submit;
 use crate::health::{assert_gone, assert_named};
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{SOON, drivers};
+use doyen_tests::fixtures::{Fixture, SOON, drivers};
 use doyen_tests::http::Call;
-use doyen_tests::program::{Release, find_doyen};
+use doyen_tests::program::Release;
 use doyen_tests::running::{self, Fault, Running};
 use doyen_tests::{livy, procfs, wait};
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,7 +15,6 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 use tempfile::TempDir;
 
 const WARM: &str = "doyen: started in a warm JVM of pool p";
@@ -27,13 +25,13 @@ const SLEEP: &str = "import signal, sys, time\n\
                      print('asleep', flush=True)\n\
                      time.sleep(600)";
 
-struct Site {
-    cluster: Cluster,
+struct MockedPool {
+    cluster: Fixture,
     api: Api,
     spark: TempDir,
 }
 
-impl Site {
+impl MockedPool {
     async fn start(size: u32) -> Self {
         Self::first_of(1, size, "").await
     }
@@ -41,13 +39,11 @@ impl Site {
     /// Starts only the first of these servers.
     async fn first_of(servers: usize, size: u32, extra: &str) -> Self {
         let spark = tempfile::tempdir().unwrap();
-        let mut options = with_submit(spark.path(), servers, include_str!("mock_submit.py"));
+        let builder = with_submit(spark.path(), servers, include_str!("mock_submit.py"));
         let pool = format!(
             "doyen.spares.p {{ applications = {size}, settings.spark.shop.stage = pool }}\n"
         );
-        options.extra.push_str(&pool);
-        options.extra.push_str(extra);
-        let mut cluster = Cluster::prepare(options).unwrap();
+        let mut cluster = builder.settings(&pool).settings(extra).prepare();
         cluster.start_server(0).unwrap();
         cluster.wait_up(&[0]).await.unwrap();
         let api = cluster.api(0);
@@ -68,8 +64,7 @@ impl Site {
         let folder = tempfile::tempdir_in(self.spark.path()).unwrap().keep();
         let file = folder.join("script.py");
         fs::write(&file, script).unwrap();
-        let mut command = Command::new(find_doyen());
-        command.args(["run", "--url", &self.api.client().url("")]);
+        let mut command = self.cluster.doyen_at(0, "run");
         command.args(options.split_whitespace()).arg(file);
         Running::start(command, &folder, "run").unwrap()
     }
@@ -113,7 +108,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runs_and_batches_start_warm_with_their_own_settings() {
-    let site = Site::start(3).await;
+    let site = MockedPool::start(3).await;
     let own = "--conf spark.shop.stage=prod --name n --master local --deploy-mode client \
                --executor-memory 2g --grace-period 1s";
     assert_eq!(site.run(SHOW, own, 0, WARM).await, "banner\nprod\n");
@@ -144,7 +139,7 @@ async fn runs_and_batches_start_warm_with_their_own_settings() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_misfit_says_why_and_leaves_the_spare() {
-    let site = Site::start(1).await;
+    let site = MockedPool::start(1).await;
     let spares = site.spares().await;
     for (options, reason) in [
         (
@@ -168,7 +163,7 @@ async fn a_misfit_says_why_and_leaves_the_spare() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_starts_cold_only_until_the_jvm_accepts() {
-    let site = Site::start(4).await;
+    let site = MockedPool::start(4).await;
     for (option, reason) in [
         ("--conf spark.mock.answer=unfit", "the mock refuses"),
         (
@@ -192,7 +187,7 @@ async fn a_run_starts_cold_only_until_the_jvm_accepts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_jvm_that_dies_waiting_is_replaced() {
-    let site = Site::start(1).await;
+    let site = MockedPool::start(1).await;
     site.kill_jvm().await;
     site.jvm().await;
     assert_eq!(site.run(SHOW, "", 0, WARM).await, "banner\nNone\n");
@@ -209,7 +204,7 @@ async fn a_jvm_that_dies_waiting_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusing_pool_is_reported_and_stops() {
-    let site = Site::start(1).await;
+    let site = MockedPool::start(1).await;
     let unfit = site.spark.path().join("unfit");
     fs::write(&unfit, "").unwrap();
     site.kill_jvm().await;
@@ -231,7 +226,7 @@ async fn a_refusing_pool_is_reported_and_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unsupported_python_gets_a_warning() {
-    let site = Site::start(1).await;
+    let site = MockedPool::start(1).await;
     let python = site.spark.path().join("python");
     fs::write(&python, "#!/bin/sh\necho Python 3.7.2\n").unwrap();
     fs::set_permissions(&python, fs::Permissions::from_mode(0o755)).unwrap();
@@ -244,7 +239,7 @@ async fn an_unsupported_python_gets_a_warning() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_that_dies_in_the_hand_out_costs_no_run() {
     // So that the paused driver is still handed out on a busy host.
-    let site = Site::first_of(1, 1, "doyen.times.driver-heartbeat-interval = 4s\n").await;
+    let site = MockedPool::first_of(1, 1, "doyen.times.driver-heartbeat-interval = 4s\n").await;
     let spares = site.spares().await;
     let driver = drivers(&site.cluster)[0];
     running::send(driver, Fault::Stop).unwrap();
@@ -260,7 +255,7 @@ async fn a_driver_that_dies_in_the_hand_out_costs_no_run() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_warm_run_is_restarted_and_killed() {
-    let site = Site::start(2).await;
+    let site = MockedPool::start(2).await;
     let once = "import os\nraise SystemExit('cold' not in open(os.environ['SPARK_HOME'] + '/runs').read())";
     let supervised = "--supervise --conf doyen.restart.backoff=1s";
     site.run(once, supervised, 0, "a restart never takes one")
@@ -277,7 +272,7 @@ async fn a_warm_run_is_restarted_and_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_killed_before_the_answer_never_starts() {
-    let site = Site::start(1).await;
+    let site = MockedPool::start(1).await;
     let _run = site.begin(SHOW, "--conf spark.mock.answer=never");
     until("the JVM has the run", || !site.read("job").is_empty()).await;
     // No list has a job before it runs.
@@ -300,7 +295,7 @@ async fn a_run_killed_before_the_answer_never_starts() {
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_keeper_gets_the_owners_lease() {
-    let mut site = Site::start(1).await;
+    let mut site = MockedPool::start(1).await;
     let driver = drivers(&site.cluster)[0];
     let jvm = site.jvm().await;
     let run = site.begin(SLEEP, "--supervise --conf doyen.restart.lease=10s");
@@ -315,7 +310,7 @@ async fn the_keeper_gets_the_owners_lease() {
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_jvm_costs_no_run() {
-    let site = Site::start(1).await;
+    let site = MockedPool::start(1).await;
     let jvm = site.jvm().await;
     running::send(jvm, Fault::Stop).unwrap();
     site.run(SHOW, "", 0, "did not answer").await;
@@ -326,7 +321,7 @@ async fn a_paused_jvm_costs_no_run() {
 #[needs(Heavy, Release0_4_0)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_0_4_0_neither_takes_nor_starts_one() {
-    let mut site = Site::first_of(2, 2, "").await;
+    let mut site = MockedPool::first_of(2, 2, "").await;
     let old = site.cluster.server_mut(1);
     old.program = Release::V0_4_0.program().unwrap();
     let text = fs::read_to_string(&old.config).unwrap();

@@ -3,21 +3,20 @@
 mod applications;
 mod spark;
 
-use crate::access::support::{Server, TokenFile};
+use crate::access::support::start_with_tokens;
 use doyen_core::recording::Replay;
 use doyen_tests::api::{self, Api, encode};
+use doyen_tests::cli::Run;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{SOON, cluster_with, drivers, executable};
 use doyen_tests::http::{Call, Reply};
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::{self, Fault};
-use doyen_tests::{procfs, wait};
+use doyen_tests::{cli, procfs, wait};
 use flate2::read::GzDecoder;
 use hyper::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 const POOL: &str = "doyen.spares.p { size = 2, settings { doyen.engine = process } }\n";
@@ -92,9 +91,8 @@ async fn each_spare_goes_to_one_creation_that_fits_and_the_others_learn_why_they
     let reason = "no warm spare was used: the setting memory-per-node differs from pool p";
     assert!(warnings.contains(reason), "{warnings}");
     assert_eq!(other["coldStart"], reason);
-    let mut show = Command::new(find_doyen());
-    show.args(["contexts", "show", "other", "--url", &api.client().url("")]);
-    let shown = running::run(&mut show).unwrap();
+    let shown =
+        running::run(cli::doyen("contexts show other --url").arg(api.client().url(""))).unwrap();
     assert!(shown.contains(reason), "{shown}");
     let (_, warnings) = create(&api, "proxied", &[("spark.proxy.user", "ann")]).await;
     assert!(warnings.contains("runs as a proxy user"), "{warnings}");
@@ -148,10 +146,9 @@ async fn each_spare_goes_to_one_creation_that_fits_and_the_others_learn_why_they
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_reaches_an_unclaimed_spare_and_a_taken_one_is_its_owners() {
-    let tokens = TokenFile::new();
-    let server = Server::start(&(tokens.settings() + "\n" + POOL)).await;
-    let root = server.bearer(&tokens.add("root", &["*"]));
-    let user = |name| server.bearer(&tokens.add(name, &["contexts", "jobs", "cluster:read"]));
+    let server = start_with_tokens(POOL).await;
+    let root = server.user("root", &["*"]);
+    let user = |name| server.user(name, &["contexts", "jobs", "cluster:read"]);
     let alice = user("alice");
     let bob = user("bob");
     let spares = full_pool(&root, &BTreeSet::new()).await;
@@ -340,15 +337,11 @@ fn mistakes_in_a_pool_are_reported_with_their_remedy() {
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, format!("doyen.spares {{ {text} }}")).unwrap();
-        let mut command = Command::new(find_doyen());
-        command
-            .args(["config", "check", "--config"])
-            .arg(file.path());
-        let output = command.output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let output = cli::doyen("config check --config").arg(file.path()).run();
+        let said = output.text();
         // Long messages are wrapped.
         let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(output.status.success(), is_valid, "{text}: {said}");
+        assert_eq!(output.is_ok(), is_valid, "{text}: {said}");
         assert!(said.contains(expected), "{text}: {said}");
     }
 }

@@ -1,7 +1,7 @@
 //! Warm spares with real Spark.
 
 use super::{get, id, ids, pool_when};
-use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::fixtures::Fixture;
 use doyen_tests::http::Call;
 use doyen_tests::jvm::JobApi;
 use doyen_tests::livy::Session;
@@ -21,18 +21,17 @@ class Job:
 "#;
 
 /// A server with one pool of this definition.
-async fn server(pool: &str) -> (Cluster, JobApi) {
+async fn server(pool: &str) -> (Fixture, JobApi) {
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_spark(&python).unwrap();
+    let builder = Fixture::servers(1).spark(&python);
     // Short-lived JVMs take half the processor time with the first tier of the compiler alone.
-    options.extra = format!(
+    let builder = builder.settings(format!(
         "doyen.spares.p {{ {pool} }}\n\
          spark.context-settings.context-init-timeout = 170s\n\
          spark.context-settings.spark.driver.extraJavaOptions = \"-XX:TieredStopAtLevel=1\"\n"
-    );
-    (Cluster::start(options).await.unwrap(), job_api)
+    ));
+    (builder.start().await, job_api)
 }
 
 #[needs(Heavy, Spark)]

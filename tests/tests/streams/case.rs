@@ -1,16 +1,16 @@
 //! One seed on one path: what is sent where, and how it is read back.
 
 use super::plan::{Alphabet, Pace, Plan, STDERR, STDOUT, same, size};
-use super::site::{PROGRAMS, SPARK, Site};
+use super::site::{MockedSpark, PROGRAMS, SPARK};
 use crate::connect::grpc::{Channel, framed};
 use anyhow::{Context, Result, ensure};
 use arrow_array::{ArrayRef, RecordBatch, StringArray};
 use bytes::Bytes;
 use doyen_stores::rows::encoder::{Encoder, Format};
 use doyen_tests::applications::{end, submit, upload};
+use doyen_tests::cli;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Call;
-use doyen_tests::program::find_doyen;
 use fastrand::Rng;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
@@ -66,7 +66,7 @@ pub(super) const PATHS: [Path; 11] = [
 ];
 
 struct Case<'a> {
-    site: &'a Site,
+    site: &'a MockedSpark,
     rng: Rng,
     plan: Plan,
     folder: TempDir,
@@ -74,7 +74,7 @@ struct Case<'a> {
 
 /// # Errors
 /// The bytes that arrive are not those that were sent.
-pub(super) async fn check(site: &Site, path: Path, seed: u64) -> Result<()> {
+pub(super) async fn check(site: &MockedSpark, path: Path, seed: u64) -> Result<()> {
     let mut rng = Rng::with_seed(seed * PATHS.len() as u64 + path as u64);
     let alphabet = match path {
         Path::ContextLog | Path::Rows => Alphabet::Letters,
@@ -112,8 +112,8 @@ impl Case<'_> {
     async fn run(&mut self, options: &[&str]) -> Result<()> {
         let script = self.folder.path().join("main.py");
         fs::write(&script, "pass")?;
-        let mut command = tokio::process::Command::new(find_doyen());
-        command.args(["run", "--url", &self.url("")]).arg(script);
+        let mut command = tokio::process::Command::from(cli::doyen("run"));
+        command.args(["--url", &self.url("")]).arg(script);
         command.args(options).args(self.arguments());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.stdin(Stdio::null()).kill_on_drop(true).spawn()?;

@@ -15,7 +15,7 @@ mod spark;
 use case::PATHS;
 use doyen_tests::spin::Spinners;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use site::{Route, Site};
+use site::{MockedSpark, Route};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -28,7 +28,7 @@ async fn bytes_arrive(route: Route, seeds: Range<u64>) {
         let (first, end) = range.split_once("..").expect("DOYEN_TEST_SEEDS is A..B");
         first.parse().unwrap()..end.parse().unwrap()
     });
-    let site = Site::start(route).await;
+    let site = MockedSpark::start(route).await;
     let pauses = site.pause_readers(seeds.start);
     let cases = seeds.flat_map(|seed| PATHS.map(|path| (path, seed)));
     let check = async |(path, seed)| {

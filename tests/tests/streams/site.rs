@@ -5,8 +5,7 @@ use crate::connect::mock::{Service, with_submit};
 use crate::connect::start_servers;
 use crate::driver_access::THROUGH_SERVERS;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{SOON, create_spark_context, stop_clean};
+use doyen_tests::fixtures::{Fixture, SOON, create_spark_context, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, Running, run, send};
@@ -31,8 +30,8 @@ pub(super) enum Route {
     Relayed,
 }
 
-pub(super) struct Site {
-    pub(super) cluster: Cluster,
+pub(super) struct MockedSpark {
+    pub(super) cluster: Fixture,
     pub(super) api: Api,
     pub(super) http: reqwest::Client,
     pub(super) gateway: SocketAddr,
@@ -45,7 +44,7 @@ pub(super) struct Site {
 /// Pauses the drivers and keepers at random, until it is dropped.
 pub(super) struct Pauses(Option<(mpsc::Sender<()>, thread::JoinHandle<()>)>);
 
-impl Site {
+impl MockedSpark {
     pub(super) async fn start(route: Route) -> Self {
         let folder = tempfile::tempdir().unwrap();
         // `python3` may be a slow wrapper.
@@ -55,19 +54,19 @@ impl Site {
             python.unwrap().trim(),
             include_str!("mock.py")
         );
-        let mut options = with_submit(folder.path(), 1, &mock);
+        let mut builder = with_submit(folder.path(), 1, &mock);
         fs::create_dir(folder.path().join("python")).unwrap();
         let program = folder.path().join("bin/spark-submit");
-        options.extra += &format!(
+        builder = builder.settings(format!(
             "doyen.spark-ui.port = {}\nspark.jobserver.max-jobs-per-context = 32\n\
              doyen.cluster-mode.work-dir = {:?}\n",
             ports::free(1).unwrap()[0],
             folder.path()
-        );
+        ));
         if route == Route::Relayed {
-            options.extra += THROUGH_SERVERS;
+            builder = builder.settings(THROUGH_SERVERS);
         }
-        let (cluster, gateways) = start_servers(options).await;
+        let (cluster, gateways) = start_servers(builder).await;
         let api = cluster.api(0);
         let master = start_master(program.clone()).await;
         let (_, echo_port) = Service::start().await;

@@ -3,8 +3,8 @@
 use super::plan::same;
 use anyhow::{Result, ensure};
 use doyen_tests::applications::SOON;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::create_spark_context;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Fixture, create_spark_context};
 use doyen_tests::jvm::{JobApi, SHORT_RUN};
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -39,8 +39,7 @@ async fn run(cluster: &Cluster, folder: &Path, start: Start, seed: u64) -> Resul
     let mut rng = fastrand::Rng::with_seed(seed);
     let rows = rng.usize(700..5_000);
     let parts = (rng.usize(1_000_000..=11_500_000) / ROW_BYTES).div_ceil(rows);
-    let mut command = Command::new(find_doyen());
-    command.args(["run", "--url", &api.client().url("")]);
+    let mut command = Command::from(cluster.doyen_at(0, "run"));
     match start {
         Start::Shared => drop(command.args(["--context", "shared"])),
         // No spare has that much.
@@ -83,13 +82,15 @@ async fn large_writes_arrive_in_200_runs() {
     )
     .unwrap();
     fs::write(folder.path().join("large.py"), SCRIPT).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.python = Some(python);
-    options.extra = format!(
+    let settings = format!(
         "{SHORT_RUN}doyen.spares.warm.applications = 1\ndoyen.stop-drivers = true\n\
          spark.jobserver.max-jobs-per-context = 4\n"
     );
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(1)
+        .python(python)
+        .settings(settings)
+        .start()
+        .await;
     create_spark_context(&cluster.api(0), "shared", &[], SOON)
         .await
         .unwrap();

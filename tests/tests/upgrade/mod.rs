@@ -5,15 +5,13 @@ mod history;
 mod operator;
 
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, drivers, stop_clean};
+use doyen_tests::fixtures::{Builder, Fixture, SOON, drivers, start_zookeeper, stop_clean};
 use doyen_tests::http::Client;
 use doyen_tests::load::{ORDERS, Orders, sum_up};
 use doyen_tests::ports;
 use doyen_tests::program::{Release, find_doyen};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use history::History;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -22,22 +20,20 @@ use std::time::Duration;
 const SERVERS: [usize; 3] = [0, 1, 2];
 
 /// Three servers behind HAProxy, and clients that never pause.
-struct Site {
-    cluster: Cluster,
+struct RollingUpgrade {
+    cluster: Fixture,
     proxy: HaProxy,
     orders: Orders,
     history: History,
     has_embedded_store: bool,
 }
 
-impl Site {
-    async fn start(released: &Path, mut options: Options, program_of: fn(usize) -> String) -> Self {
+impl RollingUpgrade {
+    async fn start(released: &Path, builder: Builder, program_of: fn(usize) -> String) -> Self {
         // Released servers count the compilation of their JVM part against this timeout.
-        options
-            .extra
-            .push_str("\nspark.context-settings.context-init-timeout = 300s\n");
-        let has_embedded_store = !options.extra.contains("store = ");
-        let cluster = operator::start(released, options, program_of).await;
+        let builder = builder.settings("\nspark.context-settings.context-init-timeout = 300s\n");
+        let has_embedded_store = !builder.options().extra.contains("store = ");
+        let cluster = operator::start(released, builder, program_of).await;
         let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
         let backends = SERVERS.map(|index| cluster.server(index).http_address());
         let mut quiet = |_: &str| ();
@@ -102,11 +98,11 @@ impl Site {
 
 async fn upgrade_and_roll_back(
     release: Release,
-    options: Options,
+    builder: Builder,
     program_of: fn(usize) -> String,
 ) {
     let released = release.program().unwrap();
-    let mut site = Site::start(&released, options, program_of).await;
+    let mut site = RollingUpgrade::start(&released, builder, program_of).await;
     let first_drivers = drivers(&site.cluster);
     assert!(first_drivers.len() >= 2);
     operator::prepare(&site.cluster);
@@ -118,28 +114,23 @@ async fn upgrade_and_roll_back(
 }
 
 async fn with_the_embedded_store(release: Release) {
-    let options = Options::new(find_doyen(), SERVERS.len());
-    upgrade_and_roll_back(release, options, |_| "bin/doyen".to_owned()).await;
+    let builder = Fixture::servers(SERVERS.len());
+    upgrade_and_roll_back(release, builder, |_| "bin/doyen".to_owned()).await;
 }
 
 async fn with_zookeeper(release: Release) {
-    let ensemble = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    let ensemble = ZooKeeper::start(ensemble, &mut |_| ()).await.unwrap();
-    let mut options = Options::new(find_doyen(), SERVERS.len());
-    options.use_zookeeper(&ensemble.connection_string());
-    upgrade_and_roll_back(release, options, |index| format!("bin-{index}/doyen")).await;
+    let ensemble = start_zookeeper().await;
+    let builder = Fixture::servers(SERVERS.len()).zookeeper(&ensemble.connection_string());
+    upgrade_and_roll_back(release, builder, |index| format!("bin-{index}/doyen")).await;
 }
 
 async fn with_postgresql_and_relayed_drivers(release: Release) {
     let store = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), SERVERS.len());
-    options.use_postgres(&store.url(store.port));
-    options.extra.push_str("doyen.driver-access = servers\n");
+    let builder = Fixture::servers(SERVERS.len())
+        .postgres(&store.url(store.port))
+        .settings("doyen.driver-access = servers\n");
     let program_of = |index| format!("bin-{index}/doyen");
-    upgrade_and_roll_back(release, options, program_of).await;
+    upgrade_and_roll_back(release, builder, program_of).await;
 }
 
 #[needs(Heavy, Release0_1_0, Spark, HaProxy)]

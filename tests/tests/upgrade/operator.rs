@@ -1,11 +1,12 @@
 //! The steps of `docs/src/operations/upgrade.md`.
 
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::SOON;
+use doyen_tests::cli::Run;
+use doyen_tests::cluster::Cluster;
+use doyen_tests::fixtures::{Builder, Fixture, SOON};
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::running::{Fault, run, send};
-use doyen_tests::{leftovers, wait};
+use doyen_tests::{cli, leftovers, wait};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -15,14 +16,13 @@ use std::process::Command;
 /// Starts a release. `program_of` names a server's program file: servers on one host share it.
 pub(super) async fn start(
     released: &Path,
-    mut options: Options,
+    builder: Builder,
     program_of: fn(usize) -> String,
-) -> Cluster {
+) -> Fixture {
     // Until the next release, this program has the version number of the last one.
     let is_same = fs::read(released).unwrap() == fs::read(find_doyen()).unwrap();
     assert!(!is_same, "the program under test is the release itself");
-    options.python = Some(Need::Spark.python());
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = builder.python(Need::Spark.python()).prepare();
     for index in 0..cluster.len() {
         let program = cluster.path().join(program_of(index));
         if !program.exists() {
@@ -37,12 +37,10 @@ pub(super) async fn start(
 
 /// The new program accepts the old configuration, and backs up a site of the old program.
 pub(super) fn prepare(cluster: &Cluster) {
-    let config = &cluster.server(0).config;
     let file = cluster.path().join("before.backup");
-    let doyen = || Command::new(find_doyen());
-    run(doyen().args(["config", "check", "--config"]).arg(config)).unwrap();
-    run(doyen().args(["backup", "--config"]).args([config, &file])).unwrap();
-    run(doyen().args(["backup", "--verify"]).arg(&file)).unwrap();
+    cluster.doyen("config check").run().ok();
+    cluster.doyen("backup").arg(&file).run().ok();
+    cli::doyen("backup --verify").arg(&file).run().ok();
 }
 
 /// Replaces a program as a package manager does: processes of the old file keep running.

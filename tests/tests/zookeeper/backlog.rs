@@ -8,9 +8,7 @@ use doyen_core::records::layout::Layout;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{CommitOutcome, FOLDER_RECORDS_MAX, Query, Transaction};
 use doyen_runtime::store::MetaDataDao;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::stop_clean;
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Fixture, stop_clean};
 use doyen_tests::wait;
 use futures_util::future::join_all;
 use serde_json::json;
@@ -31,12 +29,11 @@ async fn commit(store: &ZooKeeperStore, transaction: Transaction) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_reported() {
     let ensemble = servers(1).await;
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_zookeeper(&ensemble.connection_string());
-    options
-        .extra
-        .push_str("spark.jobserver.zookeeperdao.dir = backlog\n");
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(1)
+        .zookeeper(&ensemble.connection_string())
+        .settings("spark.jobserver.zookeeperdao.dir = backlog\n")
+        .start()
+        .await;
     cluster.kill(0).await.unwrap();
     let store = patient(&ensemble.connection_string(), "backlog");
     let stored = record(&store, "cluster").await.unwrap();

@@ -3,19 +3,15 @@
 use super::support::{SOON, servers};
 use anyhow::{Result, ensure};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{CONTEXT, prepare_process_context, stop_clean};
-use doyen_tests::program::find_doyen;
+use doyen_tests::fixtures::{Builder, CONTEXT, Fixture, prepare_process_context, stop_clean};
 use doyen_tests::running::Fault;
 use doyen_tests::services::zookeeper::ZooKeeper;
 use doyen_tests::wait;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-fn options(ensemble: &ZooKeeper, servers: usize) -> Options {
-    let mut options = Options::new(find_doyen(), servers);
-    options.use_zookeeper(&ensemble.connection_string());
-    options
+fn options(ensemble: &ZooKeeper, servers: usize) -> Builder {
+    Fixture::servers(servers).zookeeper(&ensemble.connection_string())
 }
 
 /// How long most of ZooKeeper is away.
@@ -62,10 +58,10 @@ async fn is_degraded(api: &Api, path: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_go_on_while_zookeeper_loses_its_leader_and_then_its_quorum_for_a_minute() {
     let mut ensemble = servers(3).await;
-    let mut options = options(&ensemble, 3);
+    let builder = options(&ensemble, 3);
     // The default of 30 s would leave a slow machine's ZooKeeper 10 s to start.
-    options.extra.push_str("doyen.times.gateway-hold = 39s\n");
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let builder = builder.settings("doyen.times.gateway-hold = 39s\n");
+    let mut cluster = builder.start().await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
     let leader = ensemble.leader().await.unwrap();
@@ -131,7 +127,7 @@ async fn missing_from_list(api: &Api, jobs: &[String]) -> (bool, Vec<String>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
     let mut ensemble = servers(1).await;
-    let cluster = Cluster::start(options(&ensemble, 2)).await.unwrap();
+    let cluster = options(&ensemble, 2).start().await;
     let writer = cluster.api(0);
     let reader = cluster.api(1);
     prepare_process_context(&writer).await.unwrap();
@@ -165,7 +161,7 @@ async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_waits_for_zookeeper_and_says_which() {
     let mut ensemble = servers(1).await;
-    let mut cluster = Cluster::prepare(options(&ensemble, 1)).unwrap();
+    let mut cluster = options(&ensemble, 1).prepare();
     ensemble.kill(0);
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);

@@ -1,7 +1,7 @@
 //! Every route that reaches a context, binary or data file, for its owner, for a grantee of each right
 //! by user and by role, and for a stranger. `connect::gateway` has the same for Spark Connect.
 
-use super::{PRIVATE, READER, Site, expect, send};
+use super::{PRIVATE, READER, Team, expect, send};
 use crate::access::routes::documented;
 use doyen_tests::api::{Api, encode};
 use doyen_tests::fixtures::SOON;
@@ -79,7 +79,7 @@ const DOORS: &[(&str, &str, [u16; 4])] = &[
 /// Its statuses depend on the jobs that use the binary, so it is sent by itself.
 const DELETE_BINARY: &str = "DELETE /binaries/{name}";
 
-async fn check_column(site: &Site, user: &str, api: &Api, column: usize) -> Vec<String> {
+async fn check_column(site: &Team, user: &str, api: &Api, column: usize) -> Vec<String> {
     let own = format!("of-{user}");
     api.upload_executable(&own, READER).await.unwrap();
     let mut wrong = Vec::new();
@@ -132,7 +132,7 @@ async fn assert_every_route_has_a_row(api: &Api) {
 }
 
 /// `api` may use the data file only through a role.
-async fn assert_a_job_is_told_to_name_the_file(site: &Site, api: &Api) {
+async fn assert_a_job_is_told_to_name_the_file(site: &Team, api: &Api) {
     let script = "#!/bin/sh\nexec \"$DOYEN_PROGRAM\" data-file \"$1\"\n";
     api.upload_executable("fails", script).await.unwrap();
     let file = encode(&site.file);
@@ -143,7 +143,7 @@ async fn assert_a_job_is_told_to_name_the_file(site: &Site, api: &Api) {
 
 #[tokio::test]
 async fn each_right_holds_on_every_door() {
-    let site = Site::start(&format!("{PRIVATE}spark.contexts.common {{}}")).await;
+    let site = Team::start(&format!("{PRIVATE}spark.contexts.common {{}}")).await;
     assert_every_route_has_a_row(&site.alice).await;
     let common = wait::until("the context common runs", SOON, async || {
         let state = site
@@ -208,6 +208,6 @@ async fn each_right_holds_on_every_door() {
         expect(api, &format!("GET /jobs/{}", site.job), 404).await;
     }
     site.alice.delete_context("team").await.unwrap();
-    let operator = site.server.bearer(&site.tokens.add("operator", &["*"]));
+    let operator = site.server.user("operator", &["*"]);
     operator.delete_context("common").await.unwrap();
 }

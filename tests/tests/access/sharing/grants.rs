@@ -1,11 +1,10 @@
 //! Giving and revoking grants, and how long they hold.
 
-use super::{PERMISSIONS, PRIVATE, Site, expect};
-use crate::access::support::{Server, doyen, shiro_settings};
+use super::{PERMISSIONS, PRIVATE, Team, expect};
+use crate::access::support::shiro_settings;
 use doyen_tests::api::{Api, encode};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, drivers, executable};
-use doyen_tests::program::find_doyen;
+use doyen_tests::cli::{self, Run};
+use doyen_tests::fixtures::{Fixture, SOON, drivers, executable};
 use doyen_tests::running::{Fault, send};
 use serde_json::{Value, json};
 
@@ -14,10 +13,10 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
     let roles: String = (0..64)
         .map(|n| format!("doyen.access.roles.r{n} = []\n"))
         .collect();
-    let site = Site::start(&roles).await;
+    let site = Team::start(&roles).await;
     let alice = &site.alice;
     let bob = site.user("bob", &["analysts"]);
-    let admin = site.server.bearer(&site.tokens.add("admin", &["*"]));
+    let admin = site.server.user("admin", &["*"]);
     let grants = "/contexts/team/grants";
     for (api, query, words) in [
         (
@@ -82,9 +81,9 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
 
 #[tokio::test]
 async fn a_missing_or_hidden_name_is_unknown_only_to_a_user_who_may_list_names() {
-    let site = Site::start("").await;
+    let site = Team::start("").await;
     let bob = site.user("bob", &[]);
-    let carol = site.server.bearer(&site.tokens.add("carol", &["jobs"]));
+    let carol = site.server.user("carol", &["jobs"]);
     for (query, code) in [
         ("cp=missing", "unknown-binary"),
         ("cp=team&context=missing", "unknown-context"),
@@ -99,7 +98,7 @@ async fn a_missing_or_hidden_name_is_unknown_only_to_a_user_who_may_list_names()
 
 #[tokio::test]
 async fn a_grantee_is_not_misled_and_learns_no_secret() {
-    let site = Site::start("").await;
+    let site = Team::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
     expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;
@@ -137,9 +136,9 @@ async fn a_grantee_is_not_misled_and_learns_no_secret() {
 
 #[tokio::test]
 async fn a_revocation_ends_streams_and_leaves_the_grantees_job_to_both() {
-    let site = Site::start("").await;
+    let site = Team::start("").await;
     let alice = &site.alice;
-    let token = site.tokens.add("bob", PERMISSIONS);
+    let token = site.server.tokens().add("bob", PERMISSIONS);
     let bob = site.server.bearer(&token);
     expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;
     let follow = async |path: &str| {
@@ -196,14 +195,14 @@ async fn a_grant_survives_a_restart_in_its_owners_namespace_and_roles_come_from_
         + "access-control.shiro.use-as-proxy-user = on
            spark.context-settings.doyen.restart.policy = always
            doyen.access { default-roles = [contexts, jobs], roles.ops = [], users.carol = [ops] }";
-    let site = Site::start(&settings).await;
+    let site = Team::start(&settings).await;
     let [bob, carol, dave] = ["bob", "carol", "dave"].map(|user| site.server.basic(user, "pw"));
     for role in ["staff", "ops"] {
         let request = format!("POST /contexts/team/grants?role={role}&right=use");
         expect(&site.alice, &request, 200).await;
     }
     expect(&site.alice, &format!("DELETE /jobs/{}", site.job), 200).await;
-    send(drivers(&site.server.cluster)[0], Fault::Kill).unwrap();
+    send(drivers(&site.server)[0], Fault::Kill).unwrap();
     site.alice
         .wait_attempt("team", "RUNNING", 2, SOON)
         .await
@@ -227,26 +226,24 @@ async fn a_grant_survives_a_restart_in_its_owners_namespace_and_roles_come_from_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn owners_and_grants_survive_backup_and_restore() {
-    let site = Site::start(PRIVATE).await;
-    let [bob, carol] = ["bob", "carol"].map(|user| site.tokens.add(user, PERMISSIONS));
+    let site = Team::start(PRIVATE).await;
+    let [bob, carol] = ["bob", "carol"].map(|user| site.server.tokens().add(user, PERMISSIONS));
     site.share_all("user=bob&right=see").await;
-    let mut options = Options::new(find_doyen(), 1);
-    options.extra = site.tokens.settings() + PRIVATE;
-    options.authorization = Some(format!("Bearer {}", site.tokens.add("admin", &["*"])));
-    let mut cluster = Cluster::prepare(options).unwrap();
+    let mut cluster = Fixture::servers(1)
+        .settings(site.server.tokens().settings() + PRIVATE)
+        .bearer(&site.server.tokens().add("admin", &["*"]))
+        .prepare();
     let file = cluster.path().join("site.backup");
     for (verb, of) in [
-        (&["backup"][..], &site.server.cluster),
-        (&["restore", "--start-contexts", "all"], &cluster),
+        ("backup", &site.server),
+        ("restore --start-contexts all", &cluster),
     ] {
-        let paths = [&file, &of.server(0).config].map(|path| path.to_str().unwrap());
-        let output = doyen(&[verb, &[paths[0], "--config", paths[1]]].concat());
-        assert!(output.status.success(), "{output:?}");
+        of.doyen(verb).arg(&file).run().ok();
     }
     cluster.start_server(0).unwrap();
     cluster.wait_up(&[0]).await.unwrap();
     let admin = cluster.api(0);
-    let restored = Server { cluster };
+
     admin
         .wait_context("team", &["RUNNING"], SOON)
         .await
@@ -256,10 +253,10 @@ async fn owners_and_grants_survive_backup_and_restore() {
     for object in ["contexts/team", "binaries/team", &file] {
         let request = format!("GET /{object}/grants");
         assert_eq!(
-            expect(&restored.bearer(&bob), &request, 200).await.json(),
+            expect(&cluster.bearer(&bob), &request, 200).await.json(),
             grants
         );
-        expect(&restored.bearer(&carol), &request, 404).await;
+        expect(&cluster.bearer(&carol), &request, 404).await;
     }
     admin.delete_context("team").await.unwrap();
     site.alice.delete_context("team").await.unwrap();
@@ -285,34 +282,20 @@ except NotFoundError:
 
 #[tokio::test]
 async fn the_clients_share_and_list_versions() {
-    let site = Site::start(PRIVATE).await;
-    let file = site.tokens.path().to_str().unwrap();
-    let token = doyen(&[
-        "token", "create", "bob", "-p", "binaries", "--roles", "analysts", "--file", file,
-    ]);
-    let bob = site
-        .server
-        .bearer(String::from_utf8_lossy(&token.stdout).trim());
+    let site = Team::start(PRIVATE).await;
+    let file = site.server.tokens().path().to_str().unwrap();
+    let create = |line| cli::doyen(line).args(["--file", file]).run().stdout;
+    let token = create("token create bob -p binaries --roles analysts");
+    let bob = site.server.bearer(token.trim());
     let folder = tempfile::tempdir().unwrap();
     let token = folder.path().join("token");
-    let login = site.tokens.path();
-    let created = doyen(&[
-        "token",
-        "create",
-        "alice",
-        "-p",
-        "*",
-        "--file",
-        login.to_str().unwrap(),
-    ]);
-    std::fs::write(&token, &created.stdout).unwrap();
+    let secret = create("token create alice -p *");
+    std::fs::write(&token, &secret).unwrap();
     let url = site.alice.client().url("");
     let run = |line: &str| {
         let login = ["--url", &url, "--token-file", token.to_str().unwrap()];
-        let output = doyen(&line.split(' ').chain(login).collect::<Vec<_>>());
-        assert!(output.status.success(), "{line}: {output:?}");
-        let text = String::from_utf8(output.stdout).unwrap();
-        text.split_whitespace().collect::<Vec<_>>().join(" ")
+        let ended = cli::doyen(line).args(login).run();
+        ended.ok().split_whitespace().collect::<Vec<_>>().join(" ")
     };
     let shared = run("share binary team use --with-role analysts");
     assert_eq!(shared, "Shared team: role analysts may use it");
@@ -323,7 +306,6 @@ async fn the_clients_share_and_list_versions() {
     let versions: Value = serde_json::from_str(&run("versions team --json")).unwrap();
     assert!(run("versions team").ends_with(versions[1]["sha256"].as_str().unwrap()));
 
-    let secret = String::from_utf8_lossy(&created.stdout);
     let python = std::process::Command::new("python3")
         .args(["-B", "-c", PYTHON, &url, secret.trim()])
         .current_dir(concat!(

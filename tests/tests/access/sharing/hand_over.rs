@@ -1,19 +1,19 @@
 //! Objects that outlast their creators.
 
-use super::{PERMISSIONS, PRIVATE, READER, Site, expect, send};
+use super::{PERMISSIONS, PRIVATE, READER, Team, expect, send};
 use doyen_tests::api::encode;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::wait;
 use serde_json::json;
 
-fn objects(site: &Site) -> [String; 3] {
+fn objects(site: &Team) -> [String; 3] {
     let file = format!("data/{}", encode(&site.file));
     ["contexts/team".to_owned(), "binaries/team".to_owned(), file]
 }
 
 #[tokio::test]
 async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
-    let site = Site::start(PRIVATE).await;
+    let site = Team::start(PRIVATE).await;
     let alice = &site.alice;
     let bob = site.user("bob", &["etl"]);
     let carol = site.user("carol", &[]);
@@ -78,16 +78,16 @@ async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
 
 #[tokio::test]
 async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
-    let site = Site::start(PRIVATE).await;
+    let site = Team::start(PRIVATE).await;
     let bob = site.user("bob", &[]);
-    let root = site.tokens.add("root", &["*"]);
+    let root = site.server.tokens().add("root", &["*"]);
     let admin = site.server.bearer(&root);
     let follow = async |path: &str, token: &str| {
         let request = reqwest::Client::new().get(bob.client().url(path));
         let response = request.bearer_auth(token).timeout(SOON).send().await;
         response.unwrap().error_for_status().unwrap()
     };
-    let alices = site.tokens.add("alice", PERMISSIONS);
+    let alices = site.server.tokens().add("alice", PERMISSIONS);
     let log = follow("/contexts/team/log?follow=true", &alices).await;
     for object in objects(&site) {
         expect(&admin, &format!("PUT /{object}/owner?user=bob"), 200).await;
@@ -111,8 +111,8 @@ async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
 
 #[tokio::test]
 async fn contexts_of_the_site_and_of_one_job_are_not_handed_over() {
-    let site = Site::start("spark.contexts.common.doyen.engine = process\n").await;
-    let admin = site.server.bearer(&site.tokens.add("root", &["*"]));
+    let site = Team::start("spark.contexts.common.doyen.engine = process\n").await;
+    let admin = site.server.user("root", &["*"]);
     let running = async || {
         let reply = send(&admin, "GET /contexts/common", "").await;
         (reply.status == 200).then_some(()).ok_or(reply.brief())
@@ -137,7 +137,7 @@ async fn contexts_of_the_site_and_of_one_job_are_not_handed_over() {
 
 #[tokio::test]
 async fn a_context_reads_the_private_files_of_its_new_owner_only() {
-    let site = Site::start(PRIVATE).await;
+    let site = Team::start(PRIVATE).await;
     let [bob, carol] = ["bob", "carol"].map(|name| site.user(name, &[]));
     let his = send(&bob, "POST /data/his", "x").await.json();
     let his = his["result"]["filename"].as_str().unwrap();
@@ -162,7 +162,7 @@ async fn a_context_reads_the_private_files_of_its_new_owner_only() {
 
 #[tokio::test]
 async fn with_proxy_users_the_new_owner_has_the_stored_name_also_after_the_end() {
-    let site = Site::start("access-control.shiro.use-as-proxy-user = on\n").await;
+    let site = Team::start("access-control.shiro.use-as-proxy-user = on\n").await;
     let bob = site.user("bob", &[]);
     expect(&site.alice, "PUT /contexts/team/owner?user=bob", 200).await;
     let listed = expect(&bob, "GET /contexts", 200).await;

@@ -1,12 +1,10 @@
 //! What a name or a revoked grant leaves behind.
 
-use super::{PRIVATE, Site, TokenFile, expect, send};
+use super::{PRIVATE, Team, expect, send};
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, stop_clean};
+use doyen_tests::fixtures::{Fixture, SOON, stop_clean};
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::spark;
 use doyen_tests::wait;
 use serde_json::json;
@@ -15,7 +13,7 @@ use std::fs::File;
 
 #[tokio::test]
 async fn livy_names_are_each_owners_where_uploads_are_private() {
-    let site = Site::start(PRIVATE).await;
+    let site = Team::start(PRIVATE).await;
     let request = r#"{"name": "nightly", "conf": {"spark.home": "/nonexistent"}}"#;
     for api in [&site.alice, &site.user("bob", &[])] {
         expect(api, "GET /sessions/nightly", 404).await;
@@ -52,7 +50,7 @@ async fn create_etl(api: &Api) {
 #[needs(Heavy, Spark)]
 #[tokio::test]
 async fn hive_tables_stay_with_the_owner_when_another_takes_the_name() {
-    let site = Site::start("").await;
+    let site = Team::start("").await;
     let bob = site.user("bob", &[]);
     for (api, sql, words) in [
         (&site.alice, "create table t (salary int)", r#""ok""#),
@@ -70,7 +68,7 @@ async fn hive_tables_stay_with_the_owner_when_another_takes_the_name() {
 #[needs(Heavy, Spark)]
 #[tokio::test]
 async fn a_revocation_ends_an_attached_session_and_its_python_thread() {
-    let site = Site::start("").await;
+    let site = Team::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
     create_etl(alice).await;
@@ -106,11 +104,11 @@ async fn a_revocation_ends_an_attached_session_and_its_python_thread() {
 
 #[tokio::test]
 async fn a_starting_server_finds_the_owners_of_warehouses_that_are_kept_by_name() {
-    let tokens = TokenFile::new();
-    let mut options = Options::new(find_doyen(), 1);
-    options.authorization = Some(format!("Bearer {}", tokens.add("ann", &["*"])));
-    options.extra = tokens.settings() + "spark.contexts.common.doyen.engine = process\n";
-    let mut cluster = Cluster::start(options).await.unwrap();
+    let mut cluster = Fixture::servers(1)
+        .login("ann")
+        .settings("spark.contexts.common.doyen.engine = process\n")
+        .start()
+        .await;
     for name in ["ended.daily", "live"] {
         cluster.api(0).create_process_context(name).await.unwrap();
     }

@@ -8,9 +8,9 @@ mod site_contexts;
 mod stores;
 mod uploads;
 
-use super::support::{Server, TokenFile};
+use crate::access::support::start_with_tokens;
 use doyen_tests::api::{Api, encode};
-use doyen_tests::fixtures::{SOON, executable};
+use doyen_tests::fixtures::{Fixture, SOON, executable};
 use doyen_tests::http::{Call, Reply};
 use serde_json::json;
 
@@ -31,19 +31,17 @@ if "$DOYEN_PROGRAM" data-file "$1"; then echo true; else echo false; fi | tail -
 
 /// A server on which alice has a context, a binary and a data file with `team` in their names, and a
 /// job that runs.
-struct Site {
-    server: Server,
-    tokens: TokenFile,
+struct Team {
+    server: Fixture,
     alice: Api,
     job: String,
     file: String,
 }
 
-impl Site {
+impl Team {
     async fn start(settings: &str) -> Self {
-        let tokens = TokenFile::new();
-        let server = Server::start(&(tokens.settings() + settings)).await;
-        let alice = server.bearer(&tokens.add("alice", PERMISSIONS));
+        let server = start_with_tokens(settings).await;
+        let alice = server.user("alice", PERMISSIONS);
         let program = executable("long_job").unwrap();
         alice.upload_executable("team", program).await.unwrap();
         alice.create_process_context("team").await.unwrap();
@@ -54,7 +52,6 @@ impl Site {
         let file = stored["result"]["filename"].as_str().unwrap().to_owned();
         Self {
             server,
-            tokens,
             alice,
             job,
             file,
@@ -62,7 +59,10 @@ impl Site {
     }
 
     fn user(&self, name: &str, roles: &[&str]) -> Api {
-        let token = self.tokens.add_with_roles(name, PERMISSIONS, roles);
+        let token = self
+            .server
+            .tokens()
+            .add_with_roles(name, PERMISSIONS, roles);
         self.server.bearer(&token)
     }
 

@@ -1,15 +1,15 @@
 //! The contexts of `spark.contexts` belong to the site.
 
-use super::{Site, expect};
+use super::{Team, expect};
 use doyen_tests::fixtures::SOON;
 use serde_json::json;
 
 #[tokio::test]
 async fn a_user_cannot_stop_reset_or_replace_a_configured_context() {
-    let site = Site::start("spark.contexts.common { doyen.engine = process }").await;
+    let site = Team::start("spark.contexts.common { doyen.engine = process }").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
-    let admin = site.server.bearer(&site.tokens.add("admin", &["*"]));
+    let admin = site.server.user("admin", &["*"]);
     alice
         .wait_context("common", &["RUNNING"], SOON)
         .await

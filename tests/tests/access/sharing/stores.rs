@@ -1,30 +1,25 @@
 //! Two teams at two servers, on each metadata store.
 
-use super::{PERMISSIONS, PRIVATE, TokenFile, expect, send};
-use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::{SOON, executable, stop_clean};
-use doyen_tests::program::find_doyen;
+use super::{PERMISSIONS, PRIVATE, expect, send};
+use doyen_tests::fixtures::{
+    Builder, Fixture, SOON, TokenFile, executable, start_zookeeper, stop_clean,
+};
 use doyen_tests::services::postgres::Postgres;
-use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use serde_json::json;
 
-async fn one_server_honours_what_the_other_changed(mut options: Options) {
+async fn one_server_honours_what_the_other_changed(builder: Builder) {
     let tokens = TokenFile::new();
-    options.authorization = Some(format!("Bearer {}", tokens.add("root", &["*"])));
+    let root = tokens.add("root", &["*"]);
     let ann = tokens.add("ann", PERMISSIONS);
     let bob = tokens.add_with_roles("bob", PERMISSIONS, &["etl"]);
-    options.extra += &format!(
-        "\n{}{PRIVATE}doyen.engine = process\ndoyen.quotas.default.contexts = 1\n",
-        tokens.settings()
-    );
-    let cluster = Cluster::start(options).await.unwrap();
-    let [ann, bob] = [ann, bob].map(|token| {
-        [0, 1].map(|server| {
-            let client = cluster.api(server).client().clone();
-            Api::new(client.authorized(&format!("Bearer {token}")))
-        })
-    });
+    let cluster = builder
+        .tokens(tokens)
+        .bearer(&root)
+        .settings(PRIVATE)
+        .settings("doyen.engine = process\ndoyen.quotas.default.contexts = 1")
+        .start()
+        .await;
+    let [ann, bob] = [ann, bob].map(|token| [0, 1].map(|server| cluster.bearer_at(server, &token)));
     let program = executable("long_job").unwrap();
     ann[0].upload_executable("long", program).await.unwrap();
     for server in [0, 1, 0] {
@@ -61,27 +56,21 @@ async fn one_server_honours_what_the_other_changed(mut options: Options) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn teams_share_the_embedded_store() {
-    one_server_honours_what_the_other_changed(Options::new(find_doyen(), 2)).await;
+    one_server_honours_what_the_other_changed(Fixture::servers(2)).await;
 }
 
 #[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn teams_share_zookeeper() {
-    let wanted = zookeeper::Options {
-        servers: 1,
-        ..Default::default()
-    };
-    let store = ZooKeeper::start(wanted, &mut |_| {}).await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_zookeeper(&store.connection_string());
-    one_server_honours_what_the_other_changed(options).await;
+    let store = start_zookeeper().await;
+    let builder = Fixture::servers(2).zookeeper(&store.connection_string());
+    one_server_honours_what_the_other_changed(builder).await;
 }
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn teams_share_postgresql() {
     let store = Postgres::start().await.unwrap();
-    let mut options = Options::new(find_doyen(), 2);
-    options.use_postgres(&store.url(store.port));
-    one_server_honours_what_the_other_changed(options).await;
+    let builder = Fixture::servers(2).postgres(&store.url(store.port));
+    one_server_honours_what_the_other_changed(builder).await;
 }

@@ -1,13 +1,13 @@
 //! Owners, uploaders and versions of binaries, under each policy.
 
-use super::{PRIVATE, READER, Site, expect, send};
+use super::{PRIVATE, READER, Team, expect, send};
 use futures_util::future::join_all;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 #[tokio::test]
 async fn by_default_anybody_replaces_a_binary_and_lists_show_who_did() {
-    let site = Site::start("").await;
+    let site = Team::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
     bob.upload_executable("team", READER).await.unwrap();
@@ -48,7 +48,7 @@ async fn by_default_anybody_replaces_a_binary_and_lists_show_who_did() {
 
 #[tokio::test]
 async fn a_protected_binary_has_one_owner_however_many_upload_it_first() {
-    let site = Site::start("doyen.access.uploads = protected").await;
+    let site = Team::start("doyen.access.uploads = protected").await;
     let users: Vec<_> = (0..8).map(|n| site.user(&format!("u{n}"), &[])).collect();
     let replies = join_all(
         users
@@ -84,7 +84,7 @@ async fn a_protected_binary_has_one_owner_however_many_upload_it_first() {
         200,
     )
     .await;
-    let admin = site.server.bearer(&site.tokens.add("admin", &["*"]));
+    let admin = site.server.user("admin", &["*"]);
     expect(&admin, "DELETE /binaries/new", 200).await;
     admin.upload_executable("new", READER).await.unwrap();
     let grants = expect(&admin, "GET /binaries/new/grants", 200).await.json();
@@ -94,7 +94,7 @@ async fn a_protected_binary_has_one_owner_however_many_upload_it_first() {
 
 #[tokio::test]
 async fn a_checksum_gives_no_right_to_a_private_upload() {
-    let site = Site::start(PRIVATE).await;
+    let site = Team::start(PRIVATE).await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
     expect(alice, "POST /contexts/team/grants?user=bob&right=use", 200).await;

@@ -1,6 +1,6 @@
 //! Single sign-on with the real `oidc-provider`.
 
-use super::{COOKIE_BYTES_MAX, Site};
+use super::{COOKIE_BYTES_MAX, SignOnServers};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::services::openid::certified;
 use doyen_tests::wait;
@@ -12,7 +12,7 @@ fn quoted<'a>(page: &'a str, start: &str) -> &'a str {
 }
 
 async fn log_in_fail_over_and_log_out(settings: &str) {
-    let mut site = Site::prepare(3);
+    let mut site = SignOnServers::prepare(3);
     let folder = tempfile::tempdir().unwrap();
     let (issuer, _provider) = certified::start(folder.path(), &site.url(0, ""))
         .await
@@ -44,8 +44,8 @@ async fn log_in_fail_over_and_log_out(settings: &str) {
     });
     small.await.unwrap();
 
-    site.server.cluster.kill(0).await.unwrap();
-    site.server.cluster.wait_up(&[1, 2]).await.unwrap();
+    site.server.kill(0).await.unwrap();
+    site.server.wait_up(&[1, 2]).await.unwrap();
     for index in [1, 2] {
         assert_eq!(site.status(index, &agent).await, 200);
         assert_eq!(site.renew(index, &mut agent).await, 200);

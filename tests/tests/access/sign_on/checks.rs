@@ -1,6 +1,6 @@
 //! The responses of a provider that log nobody in, and what their refusals say.
 
-use super::Site;
+use super::SignOnServers;
 use doyen_tests::services::openid::{CLIENT, Vendor};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 async fn id_tokens_and_user_info_are_checked_at_login_and_renewal() {
     let settings =
         "oidc { console.parameters.max_age = 600, required-claims.groups = [a, analysts] }";
-    let (site, provider) = Site::start(Vendor::Okta, settings).await;
+    let (site, provider) = SignOnServers::start(Vendor::Okta, settings).await;
     let denied =
         json!({"code": null, "error": "access_denied", "error_description": "not\nassigned"});
     for (redirect, words) in [
@@ -67,7 +67,7 @@ async fn id_tokens_and_user_info_are_checked_at_login_and_renewal() {
 
 #[tokio::test]
 async fn another_claim_stands_in_only_for_a_missing_audience() {
-    let (site, provider) = Site::start(Vendor::Cognito, "").await;
+    let (site, provider) = SignOnServers::start(Vendor::Cognito, "").await;
     for (claims, words) in [
         (json!({"client_id": "another"}), "claims-from = id-token"),
         (json!({"aud": "another"}), "another audience"),
@@ -81,13 +81,13 @@ async fn another_claim_stands_in_only_for_a_missing_audience() {
 
 #[tokio::test]
 async fn groups_grant_by_name_until_that_is_turned_off_and_missing_ones_are_reported() {
-    let (site, provider) = Site::start(Vendor::Entra, "oidc.roles-claim = groups").await;
+    let (site, provider) = SignOnServers::start(Vendor::Entra, "oidc.roles-claim = groups").await;
     site.wait_for_log("doyen.access.role-names-grant: a role or group in the claim groups")
         .await;
     provider.change(|mock| mock.access_token = json!({"groups": ["jobs", "all-users", "*"]}));
     let agent = site.log_in().await;
     site.configure(0, "doyen.access.role-names-grant = off");
-    let pid = site.server.cluster.server(0).pid().unwrap();
+    let pid = site.server.server(0).pid().unwrap();
     kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::HUP).unwrap();
     site.wait_for_log("config-reloaded").await;
     assert_eq!(site.status(0, &agent).await, 403);

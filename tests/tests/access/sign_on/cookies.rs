@@ -1,6 +1,6 @@
 //! Where the tokens of a login are kept.
 
-use super::{COOKIE_BYTES_MAX, Site};
+use super::{COOKIE_BYTES_MAX, SignOnServers};
 use doyen::store::embedded::EmbeddedStore;
 use doyen_core::records::cluster::ClusterRecord;
 use doyen_core::records::layout::{Layout, cluster_key};
@@ -21,12 +21,12 @@ use serde_json::json;
 #[needs(Heavy, Release0_4_0)]
 #[tokio::test]
 async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_server() {
-    let mut site = Site::prepare(2);
+    let mut site = SignOnServers::prepare(2);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
-    let config = site.server.cluster.server(0).config.clone();
+    let config = site.server.server(0).config.clone();
     let without_sign_on = std::fs::read(&config).unwrap();
     let released = Release::V0_4_0.program().unwrap();
-    site.server.cluster.server_mut(1).program = released.clone();
+    site.server.server_mut(1).program = released.clone();
     site.configure(0, &provider.settings());
     site.start_servers(&[0, 1]).await;
     provider.set_groups(90);
@@ -34,8 +34,8 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
     let whole = agent.clone();
     assert!(whole.cookies().contains("doyen-login-2="));
 
-    site.server.cluster.stop(1).await.unwrap();
-    site.server.cluster.server_mut(1).program = find_doyen().to_owned();
+    site.server.stop(1).await.unwrap();
+    site.server.server_mut(1).program = find_doyen().to_owned();
     site.configure(1, &provider.settings());
     site.start_servers(&[1]).await;
     assert_eq!(site.status(1, &whole).await, 200);
@@ -46,9 +46,9 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
     });
     small.await.unwrap();
 
-    site.server.cluster.stop(0).await.unwrap();
+    site.server.stop(0).await.unwrap();
     std::fs::write(&config, without_sign_on).unwrap();
-    site.server.cluster.server_mut(0).program = released;
+    site.server.server_mut(0).program = released;
     site.start_servers(&[0]).await;
     assert_eq!(site.renew(1, &mut agent).await, 200);
     assert!(agent.cookies().len() < COOKIE_BYTES_MAX, "it stays there");
@@ -59,7 +59,7 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
 
 #[tokio::test]
 async fn tabs_that_renew_together_at_two_servers_use_no_refresh_token_twice() {
-    let mut site = Site::prepare(2);
+    let mut site = SignOnServers::prepare(2);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     (0..2).for_each(|index| site.configure(index, &provider.settings()));
     site.start_servers(&[0, 1]).await;
@@ -90,7 +90,7 @@ async fn read(store: &EmbeddedStore, key: &Key) -> Snapshot {
 #[needs(Heavy)]
 #[tokio::test]
 async fn stored_logins_are_limited_in_number_size_and_age() {
-    let (mut site, provider) = Site::start(Vendor::Entra, "").await;
+    let (mut site, provider) = SignOnServers::start(Vendor::Entra, "").await;
     let first = site.log_in().await;
     let second = site.log_in().await;
     for _ in 0..15 {
@@ -106,7 +106,7 @@ async fn stored_logins_are_limited_in_number_size_and_age() {
             .contains("larger than 96 KB")
     );
 
-    let store = EmbeddedStore::open(&site.server.cluster.data_dir(), "false".into()).unwrap();
+    let store = EmbeddedStore::open(&site.server.data_dir(), "false".into()).unwrap();
     let found = read(&store, &cluster_key()).await;
     let cluster: ClusterRecord = found.records[&cluster_key()].value.read().unwrap();
     // It sorts last, so the cleanup has then seen all others.
@@ -117,7 +117,7 @@ async fn stored_logins_are_limited_in_number_size_and_age() {
         store.commit(create).await,
         CommitOutcome::Committed { .. }
     ));
-    site.server.cluster.stop(0).await.unwrap();
+    site.server.stop(0).await.unwrap();
     site.start_servers(&[0]).await;
     let cleaned = wait::until("the cleanup", SOON, async || {
         let found = read(&store, &old).await;
@@ -131,7 +131,7 @@ async fn stored_logins_are_limited_in_number_size_and_age() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_logout_during_an_outage_takes_effect_afterwards() {
     let mut store = Postgres::start().await.unwrap();
-    let mut site = Site::prepare(1);
+    let mut site = SignOnServers::prepare(1);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     let url = store.url(store.port);
     let settings = format!("doyen {{ store = postgres, postgres.url = {url:?} }}");

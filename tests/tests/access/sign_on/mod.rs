@@ -6,39 +6,28 @@ mod cookies;
 mod provider;
 mod renewal;
 
-use super::support::{Server, TokenFile, status};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::SOON;
+use super::support::{assert_nowhere, status};
+use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::http::Reply;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::openid::{Provider, UserAgent, Vendor};
 use doyen_tests::wait;
 use futures_util::future::join_all;
-use std::fs::File;
-use std::io::Write;
 
 const COOKIE_BYTES_MAX: usize = 400;
 
 /// Server 0 has the console's address.
-struct Site {
-    server: Server,
-    _tokens: TokenFile,
+struct SignOnServers {
+    server: Fixture,
 }
 
-impl Site {
+impl SignOnServers {
     fn prepare(servers: usize) -> Self {
-        let tokens = TokenFile::new();
-        let mut options = Options::new(find_doyen(), servers);
-        options.authorization = Some(format!("Bearer {}", tokens.add("admin", &["*"])));
-        options.extra = format!(
-            "{}doyen.engine = process\ndoyen.access.roles.analysts = [jobs, contexts, cluster]",
-            tokens.settings()
-        );
-        let cluster = Cluster::prepare(options).unwrap();
-        Self {
-            server: Server { cluster },
-            _tokens: tokens,
-        }
+        let server = Fixture::servers(servers)
+            .login("admin")
+            .settings("doyen.engine = process")
+            .settings("doyen.access.roles.analysts = [jobs, contexts, cluster]")
+            .prepare();
+        Self { server }
     }
 
     /// One server, with further settings in `doyen.access`.
@@ -54,19 +43,13 @@ impl Site {
     }
 
     fn configure(&self, index: usize, settings: &str) {
-        let path = &self.server.cluster.server(index).config;
-        let mut file = File::options().append(true).open(path).unwrap();
-        writeln!(
-            file,
-            "\ndoyen.console-url = {:?}\n{settings}",
-            self.url(0, "")
-        )
-        .unwrap();
+        let console = format!("doyen.console-url = {:?}\n", self.url(0, ""));
+        self.server.configure(index, &(console + settings));
     }
 
     /// Starts these, and waits for all.
     async fn start_servers(&mut self, indices: &[usize]) {
-        let cluster = &mut self.server.cluster;
+        let cluster = &mut self.server;
         for index in indices {
             cluster.start_server(*index).unwrap();
         }
@@ -75,7 +58,7 @@ impl Site {
     }
 
     fn url(&self, index: usize, path: &str) -> String {
-        self.server.cluster.api(index).client().url(path)
+        self.server.api(index).client().url(path)
     }
 
     /// A new browser, and its response to `GET /jobs` or the refusal of its login.
@@ -119,7 +102,7 @@ impl Site {
 
     async fn wait_for_log(&self, words: &str) {
         let logged = wait::until(words, SOON, async || {
-            let logs = self.server.cluster.logs(1_000);
+            let logs = self.server.logs(1_000);
             logs.contains(words).then_some(()).ok_or(logs)
         });
         logged.await.unwrap();
@@ -140,7 +123,7 @@ async fn each_recipe_logs_in_renews_and_logs_out() {
         (Vendor::Cognito, "", "alice", [200, 401]),
     ];
     join_all(cases.map(async |(vendor, settings, user, expected)| {
-        let (site, provider) = Site::start(vendor, settings).await;
+        let (site, provider) = SignOnServers::start(vendor, settings).await;
         provider.set_groups(200);
         let mut agent = site.log_in().await;
         assert_eq!(site.server.last_audited()["user"], user);
@@ -168,8 +151,10 @@ async fn each_recipe_logs_in_renews_and_logs_out() {
             200,
             "another tab"
         );
-        site.server
-            .assert_nowhere(&tokens.each_ref().map(|token| &token[..token.len().min(80)]));
+        assert_nowhere(
+            &site.server,
+            &tokens.each_ref().map(|token| &token[..token.len().min(80)]),
+        );
     }))
     .await;
 }

@@ -1,9 +1,8 @@
 //! A provider's outage, a new secret, and what `doctor` says.
 
-use super::Site;
-use crate::access::support::wait_for_status;
+use super::SignOnServers;
+use crate::access::support::{assert_nowhere, wait_for_status};
 use doyen_tests::fixtures::SOON;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::openid::{Key, Provider, Vendor};
 use doyen_tests::wait;
 use serde_json::{Value, json};
@@ -12,9 +11,9 @@ use tokio::process::Command;
 
 const FREQUENT: &str = "cache-ttl = off, signing-keys.refresh-interval = 1s";
 
-impl Site {
+impl SignOnServers {
     async fn wait_for_warning(&self, words: &str, is_expected: bool) {
-        let api = self.server.cluster.api(0);
+        let api = self.server.api(0);
         let reached = wait::until(words, SOON, async || {
             let text = api.get("/readyz").await.unwrap().text();
             (text.contains(words) == is_expected)
@@ -26,10 +25,7 @@ impl Site {
 
     /// The lines about the provider.
     pub(super) async fn doctor(&self) -> String {
-        let mut doctor = Command::new(find_doyen());
-        doctor
-            .args(["doctor", "--config"])
-            .arg(&self.server.cluster.server(0).config);
+        let mut doctor = Command::from(self.server.doyen("doctor"));
         let text = String::from_utf8(doctor.output().await.unwrap().stdout).unwrap();
         let lines = text.split_inclusive('\n');
         lines
@@ -41,7 +37,7 @@ impl Site {
 #[tokio::test]
 async fn keys_outlast_an_outage_but_neither_their_withdrawal_nor_their_age() {
     let outage = async {
-        let (site, provider) = Site::start(Vendor::Auth0, FREQUENT).await;
+        let (site, provider) = SignOnServers::start(Vendor::Auth0, FREQUENT).await;
         let agent = site.log_in().await;
         provider.change(|mock| mock.is_down = true);
         site.wait_for_warning("the known ones are used", true).await;
@@ -51,7 +47,7 @@ async fn keys_outlast_an_outage_but_neither_their_withdrawal_nor_their_age() {
     };
     let end = async |max_age: &str, keys: Value, expected: u16| {
         let settings = format!("{FREQUENT}, signing-keys.max-age = {max_age}");
-        let (site, provider) = Site::start(Vendor::Auth0, &settings).await;
+        let (site, provider) = SignOnServers::start(Vendor::Auth0, &settings).await;
         site.log_in().await;
         provider.change(|mock| mock.keys = json!({"keys": keys}));
         wait_for_status(
@@ -70,7 +66,7 @@ async fn keys_outlast_an_outage_but_neither_their_withdrawal_nor_their_age() {
 
 #[tokio::test]
 async fn a_replaced_secret_is_used_at_once_and_as_the_provider_asks() {
-    let mut site = Site::prepare(1);
+    let mut site = SignOnServers::prepare(1);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     provider.change(|mock| {
         mock.discovery = json!({"token_endpoint_auth_methods_supported": ["client_secret_post"]});
@@ -85,12 +81,12 @@ async fn a_replaced_secret_is_used_at_once_and_as_the_provider_asks() {
     site.log_in().await;
     fs::remove_file(&provider.secret_file).unwrap();
     site.log_in().await;
-    site.server.assert_nowhere(&["hunter"]);
+    assert_nowhere(&site.server, &["hunter"]);
 }
 
 #[tokio::test]
 async fn doctor_names_what_the_provider_would_refuse() {
-    let site = Site::prepare(1);
+    let site = SignOnServers::prepare(1);
     let provider = Provider::start(Vendor::Auth0, &site.url(0, "")).await;
     site.configure(0, &provider.settings());
     let lines = site.doctor().await;

@@ -1,6 +1,6 @@
 //! What providers may answer to a refresh token.
 
-use super::{COOKIE_BYTES_MAX, Site};
+use super::{COOKIE_BYTES_MAX, SignOnServers};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::services::openid::{UserAgent, Vendor};
 use doyen_tests::wait;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const ROLES: &str = "https://example.org/roles";
 
-impl Site {
+impl SignOnServers {
     async fn stored_login(&self) -> UserAgent {
         let stored = wait::until("a stored login", SOON, async || {
             let agent = self.log_in().await;
@@ -31,7 +31,7 @@ async fn a_login_outlasts_an_id_token_that_is_not_renewed_while_user_info_confir
             "cache-ttl = off, oidc {{ audience = CLIENT_ID, \
              console {{ claims-from = {source}, parameters.audience = \"\" }} }}"
         );
-        let (site, provider) = Site::start(Vendor::Auth0, &settings).await;
+        let (site, provider) = SignOnServers::start(Vendor::Auth0, &settings).await;
         provider.change(|mock| mock.renews_no_id_token = true);
         let mut agent = site.stored_login().await;
         assert_eq!(site.renew(0, &mut agent).await, 200, "{source}");
@@ -62,7 +62,7 @@ async fn a_login_outlasts_an_id_token_that_is_not_renewed_while_user_info_confir
 #[needs(Heavy)]
 #[tokio::test]
 async fn a_dead_refresh_token_is_no_outage_and_a_used_one_is_not_sent_again() {
-    let (site, provider) = Site::start(Vendor::Okta, "").await;
+    let (site, provider) = SignOnServers::start(Vendor::Okta, "").await;
     let mut agent = site.stored_login().await;
     provider.change(|mock| mock.id_token = json!({"iss": "another"}));
     assert_eq!(site.renew(0, &mut agent).await, 401);

@@ -1,6 +1,6 @@
 //! What holds on every version of Spark. All checks share one context, whose limit is 8 MiB.
 
-use super::{SPARK_SOON, Site, refused, url};
+use super::{SPARK_SOON, SqlServers, refused};
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Call;
 use doyen_tests::wait;
@@ -37,7 +37,7 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("map(named_struct('a', 1), 2)", r#"[[{"a":1},2]]"#, r#""[[{""a"":1},2]]""#),
 ];
 
-pub(super) async fn values(site: &Site) {
+pub(super) async fn values(site: &SqlServers) {
     let columns: Vec<String> = VALUES.iter().map(|row| format!("{} as a", row.0)).collect();
     let json: Vec<&str> = VALUES.iter().map(|row| row.1).collect();
     let csv: Vec<&str> = VALUES.iter().map(|row| row.2).collect();
@@ -82,7 +82,7 @@ pub(super) async fn values(site: &Site) {
     refused(&site.read(&id, "").await, 500, words);
 }
 
-pub(super) async fn parameters(site: &Site) {
+pub(super) async fn parameters(site: &SqlServers) {
     let body = r#"{
         "sql": "select :s, ':s', :big, :huge, :exact, :none, :day + 1, :at, :bytes from range(9) limit :n",
         "parameters": {
@@ -130,13 +130,13 @@ pub(super) async fn parameters(site: &Site) {
 }
 
 /// Unlike `spark.sql`, a script may have comments around a setting.
-pub(super) async fn comments_in_settings(site: &Site) {
+pub(super) async fn comments_in_settings(site: &SqlServers) {
     let script = "set a=x--y -- it's; not run\n; set b=/p/*\n--last\n; set c=1 /* one; */; \
                   select '${a}', '${b}', '${c}'--end";
     assert_eq!(site.rows(script).await, json!([["x--y", "/p/*", "1"]]));
 }
 
-pub(super) async fn statements(site: &Site) {
+pub(super) async fn statements(site: &SqlServers) {
     let create = "create global temp view made as select 1;";
     let typo = format!("{create}\n-- a comment\nselect 1,\n  2 + ) 3;\nselect 3");
     let words = [
@@ -183,7 +183,7 @@ pub(super) async fn statements(site: &Site) {
 }
 
 /// Pages of a result of several pieces and partitions, and what becomes of a damaged piece.
-pub(super) async fn pieces(site: &Site) {
+pub(super) async fn pieces(site: &SqlServers) {
     let sorted = "select id, repeat('x', 200) from range(0, 20000, 1, 3) order by -id";
     let id = site.run(sorted).await;
     let all = site.read(&id, "").await.json()["rows"].take();
@@ -231,7 +231,7 @@ pub(super) async fn pieces(site: &Site) {
     printed.fails(1, "is damaged");
 }
 
-pub(super) async fn limit_and_kill(site: &Site) {
+pub(super) async fn limit_and_kill(site: &SqlServers) {
     let before = site.objects("rows-").len();
     let words = ["larger than 8 MiB", "doyen.sql.max-result-size"];
     let endless = "select id, repeat('x', 200) from range(0, 1000000000000, 1, 1)";
@@ -270,9 +270,9 @@ pub(super) async fn limit_and_kill(site: &Site) {
 }
 
 /// Two such rows fit into the memory for readers, and none into the buffers of a connection.
-pub(super) async fn stalled_readers(site: &Site) {
+pub(super) async fn stalled_readers(site: &SqlServers) {
     let id = site.run("select repeat('x', 8000000) from range(1)").await;
-    let address = format!("{}/jobs/{id}/rows?format=arrow", url(&site.cluster, 0));
+    let address = format!("{}/jobs/{id}/rows?format=arrow", site.cluster.url(0));
     let first = reqwest::get(&address).await.unwrap();
     let _second = reqwest::get(&address).await.unwrap();
     refused(&site.read(&id, "").await, 503, "too many clients");
@@ -281,7 +281,7 @@ pub(super) async fn stalled_readers(site: &Site) {
     assert!(rows["rows"][0][0] == "x".repeat(8_000_000));
 }
 
-pub(super) async fn command(site: &Site) {
+pub(super) async fn command(site: &SqlServers) {
     let user = &site.user;
     let query = ["select :a as a, :n + 1 as n, null as z"];
     let line = "sql --context sql -p a=007 -p n:int=1 -p unused=";

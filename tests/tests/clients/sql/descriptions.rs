@@ -1,6 +1,7 @@
 //! What the command line shows of jobs that have run on Spark.
 
-use super::{Site, Started};
+use super::SqlServers;
+use doyen_tests::cli::Started;
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -14,7 +15,7 @@ const STORED_FORMS: [&str; 5] = [
 ];
 
 /// Runs a command at a terminal.
-async fn shows(site: &Site, line: &str, texts: &[&str]) {
+async fn shows(site: &SqlServers, line: &str, texts: &[&str]) {
     let mut command = site.user.command(&Need::Clients.python());
     command.args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])"]);
     command.arg(find_doyen()).args(line.split(' '));
@@ -27,7 +28,7 @@ async fn shows(site: &Site, line: &str, texts: &[&str]) {
     );
 }
 
-pub(super) async fn of_a_query(site: &Site) {
+pub(super) async fn of_a_query(site: &SqlServers) {
     // Like a statement, it has no configuration to read.
     let synchronous = Call::post("/contexts/sql/sql?sync=true&timeout=30", "select 5");
     let job = site.api.call(synchronous).await.unwrap().json();
@@ -43,7 +44,7 @@ pub(super) async fn of_a_query(site: &Site) {
     );
 }
 
-pub(super) async fn of_a_mixed_up_application(site: &Site) {
+pub(super) async fn of_a_mixed_up_application(site: &SqlServers) {
     let user = &site.user;
     user.write("load.py", "class Load:\n  def run_job(self): pass\n");
     let line = "run load.py --context sql --name nightly -- in";

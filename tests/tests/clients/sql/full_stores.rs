@@ -1,6 +1,6 @@
 //! Queries on a site whose stores have little room.
 
-use super::{SPARK_SOON, Site};
+use super::{SPARK_SOON, SqlServers};
 use crate::doctor::Report;
 use crate::headroom::until_shown;
 use doyen_tests::needs::Need;
@@ -10,7 +10,7 @@ use doyen_tests::wait;
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_the_same_after_they_have_moved_to_the_binary_store() {
-    let site = Site::start(Need::Spark.python(), 1, "doyen.store-budget = 512k", &[]).await;
+    let site = SqlServers::start(Need::Spark.python(), 1, "doyen.store-budget = 512k", &[]).await;
     let query = "select id, md5(string(id)) from range(200)";
     let first = site.run(query).await;
     let read = async |query| {
@@ -52,7 +52,7 @@ async fn a_query_that_uses_up_a_quota_fails_with_the_cause_and_frees_it() {
         "doyen.binary-store = hdfs\nspark.jobserver.binarydao.dir = \"{}/small\"",
         hdfs.url()
     );
-    let site = Site::start(Need::Spark.python(), 1, &extra, &[]).await;
+    let site = SqlServers::start(Need::Spark.python(), 1, &extra, &[]).await;
     hdfs.admin(&["-setQuota", "25", "/small"]).await.unwrap();
     let id = site
         .submit("select repeat(md5(string(id)), 30) from range(50000)")

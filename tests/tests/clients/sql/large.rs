@@ -1,13 +1,11 @@
 //! Results that are larger than the memory of those who handle them, and failures on their way.
 
-use super::super::support::{Started, url};
-use super::Site;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::stop_clean;
+use super::SqlServers;
+use doyen_tests::cli::Started;
+use doyen_tests::fixtures::{Fixture, stop_clean};
 use doyen_tests::hosts::Host;
 use doyen_tests::needs::Need;
 use doyen_tests::procfs;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::spark::Standalone;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -25,14 +23,14 @@ async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
         IDLE_TIMEOUT.as_secs()
     );
     let settings = [("spark.driver.maxResultSize", "16m")];
-    let site = Site::start(Need::Spark.python(), 1, &times, &settings).await;
+    let site = SqlServers::start(Need::Spark.python(), 1, &times, &settings).await;
     // One partition of 640 MB, since Spark takes 8 bytes for each value.
     let sql = "select id, 1Y, 2Y, 3Y, 4Y, 5Y, 6Y from range(0, 10000000, 1, 1)";
     let id = site.run(sql).await;
     let server = site.cluster.server(0).pid().unwrap();
     let before = procfs::resident_bytes(server).unwrap();
 
-    let address = format!("{}/jobs/{id}/rows?format=csv", url(&site.cluster, 0));
+    let address = format!("{}/jobs/{id}/rows?format=csv", site.cluster.url(0));
     let mut stalled = reqwest::get(address).await.unwrap();
     let python = Need::Clients.python();
     site.user.install_client(&python).await;
@@ -64,7 +62,7 @@ async fn rows_from_cluster_mode_outlive_a_server_and_a_backup() {
         spark.master.ports.settings(),
         folder.path()
     );
-    let mut site = Site::start(spark_python, 2, &cluster_mode, &[]).await;
+    let mut site = SqlServers::start(spark_python, 2, &cluster_mode, &[]).await;
     let id = site.run(WIDE).await;
     let path = format!("/jobs/{id}/rows?format=csv");
     let whole = site.api.get(&path).await.unwrap().text();
@@ -87,7 +85,7 @@ async fn rows_from_cluster_mode_outlive_a_server_and_a_backup() {
     assert!(command.wait().unwrap().success());
     assert_eq!(script.end().await.ok(), "reading\n40000 rows in order");
 
-    let mut copy = Cluster::prepare(Options::new(find_doyen(), 1)).unwrap();
+    let mut copy = Fixture::servers(1).prepare();
     for (verb, cluster) in [("backup", &site.cluster), ("restore", &copy)] {
         let config = cluster.server(0).config.to_str().unwrap();
         let line = format!("{verb} site.backup --config");

@@ -7,15 +7,14 @@ mod large;
 mod session;
 mod tables;
 
-use super::support::{ECHO, Started, User, url};
+use super::support::{ECHO, User};
 use doyen_tests::api::{Api, Query};
-use doyen_tests::cluster::{Cluster, Options};
+use doyen_tests::cli::Started;
 use doyen_tests::fixtures::{
-    SOON, cluster, create_spark_context, prepare_process_context, stop_clean,
+    Fixture, SOON, cluster, create_spark_context, prepare_process_context, stop_clean,
 };
 use doyen_tests::http::{Call, Reply};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::wait;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -24,13 +23,13 @@ use std::time::Duration;
 const SPARK_SOON: Duration = Duration::from_secs(300);
 
 /// Servers with the Spark context `sql`.
-struct Site {
-    cluster: Cluster,
+struct SqlServers {
+    cluster: Fixture,
     api: Api,
     user: User,
 }
 
-impl Site {
+impl SqlServers {
     async fn start(python: PathBuf, servers: usize, extra: &str, settings: Query<'_>) -> Self {
         let site = Self::without_context(python, servers, extra).await;
         let created = create_spark_context(&site.api, "sql", settings, SPARK_SOON);
@@ -39,17 +38,19 @@ impl Site {
     }
 
     async fn without_context(python: PathBuf, servers: usize, extra: &str) -> Self {
-        let mut options = Options::new(find_doyen(), servers);
-        options.python = Some(python);
-        options.extra = format!(
+        let settings = format!(
             "{extra}\nspark.context-settings {{\n  context-init-timeout = {}s\n  \
              spark.sql.shuffle.partitions = 3\n  spark.driver.memory = 512m\n  \
              spark.driver.extraJavaOptions = \"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"\n}}\n",
             SPARK_SOON.as_secs()
         );
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = Fixture::servers(servers)
+            .python(python)
+            .settings(settings)
+            .start()
+            .await;
         let api = cluster.api(0);
-        let urls: Vec<String> = (0..servers).rev().map(|at| url(&cluster, at)).collect();
+        let urls: Vec<String> = (0..servers).rev().map(|at| cluster.url(at)).collect();
         let user = User::new(&urls);
         Self { cluster, api, user }
     }
@@ -132,8 +133,8 @@ fn refused(reply: &Reply, status: u16, words: &str) {
     );
 }
 
-async fn check_all(python: PathBuf) -> Site {
-    let site = Site::start(
+async fn check_all(python: PathBuf) -> SqlServers {
+    let site = SqlServers::start(
         python,
         1,
         &format!("doyen.request-memory = 56m\n{}", session::LOCKS),

@@ -1,6 +1,7 @@
 //! The variables and settings of a query, and the signals of `doyen sql`.
 
-use super::{SOON, Site, Started, refused};
+use super::{SOON, SqlServers, refused};
+use doyen_tests::cli::Started;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::wait;
@@ -8,7 +9,7 @@ use serde_json::json;
 
 pub(super) const LOCKS: &str = r#"doyen.locks.default.fixed { "spark.shop.stage" = test }"#;
 
-pub(super) async fn variables(site: &Site) {
+pub(super) async fn variables(site: &SqlServers) {
     let line = "sql --context sql --json --hivevar a=0 --hivevar a=1 --define b.c=x=${a} -d b=3 \
                 --conf spark.sql.session.timeZone=Asia/Tokyo --conf spark.driver.memory=512m \
                 --hiveconf h=4 --env DAY --env DB_PASSWORD=ü$1";
@@ -45,7 +46,7 @@ pub(super) async fn variables(site: &Site) {
     ended.fails(2, "is not set");
 }
 
-pub(super) async fn refusals(site: &Site) {
+pub(super) async fn refusals(site: &SqlServers) {
     for (name, value, words) in [
         ("spark.shop.stage", json!("prod"), "breaks the rule"),
         ("spark.executor.memory", json!("9g"), "cannot change"),
@@ -64,7 +65,7 @@ pub(super) async fn refusals(site: &Site) {
         .await;
 }
 
-pub(super) async fn interrupts(site: &Site) {
+pub(super) async fn interrupts(site: &SqlServers) {
     // A child inherits an ignored SIGINT, which `doyen sql` respects and `sh` cannot undo.
     let launcher = "import os, signal, sys\n\
         signal.signal(signal.SIGINT, signal.SIG_DFL)\n\

@@ -1,8 +1,9 @@
 //! Tables that can be lost get a warning, and those of the book's examples last.
 
-use super::{SPARK_SOON, Site, Started};
-use crate::clients::support::{Ended, here};
+use super::{SPARK_SOON, SqlServers};
+use crate::clients::support::here;
 use crate::jvm::libraries::fetch;
+use doyen_tests::cli::{Ended, Started};
 use doyen_tests::fixtures::stop_clean;
 use doyen_tests::leftovers;
 use doyen_tests::livy::Session;
@@ -34,7 +35,7 @@ class Failing(Job):
         raise KeyError('its own')
 ";
 
-async fn sql(site: &Site, text: &str) -> Ended {
+async fn sql(site: &SqlServers, text: &str) -> Ended {
     site.user
         .run_with("sql --context sql --json", &[text])
         .await
@@ -46,7 +47,7 @@ fn warns(ended: &Ended, words: &str) {
     assert!(said.contains(words), "no `{words}` in {said}");
 }
 
-pub(super) async fn statements(site: &Site) {
+pub(super) async fn statements(site: &SqlServers) {
     let kept = site.user.path("kept");
     for (text, is_in_folder) in [
         ("create table managed (a int) using csv", true),
@@ -73,7 +74,7 @@ pub(super) async fn statements(site: &Site) {
     }
 }
 
-async fn doors(site: &Site) {
+async fn doors(site: &SqlServers) {
     let user = &site.user;
     let created = sql(site, "create table t using parquet as select 100 as a").await;
     assert_eq!(created.stderr.matches(IN_MEMORY).count(), 1, "{created:?}");
@@ -90,7 +91,7 @@ async fn doors(site: &Site) {
     jobs_and_cells(site).await;
 }
 
-async fn jobs_and_cells(site: &Site) {
+async fn jobs_and_cells(site: &SqlServers) {
     let latest_log = async || {
         let jobs = site.api.get("/jobs?limit=1").await.unwrap().json();
         let job = jobs[0]["jobId"].as_str().unwrap();
@@ -154,7 +155,7 @@ async fn jobs_and_cells(site: &Site) {
 
 async fn doors_and_restart(python: PathBuf) {
     let policy = [("doyen.restart.policy", "on-failure")];
-    let site = Site::start(python, 1, "", &policy).await;
+    let site = SqlServers::start(python, 1, "", &policy).await;
     doors(&site).await;
     let processes = leftovers::of_folder(site.cluster.path());
     let jvm = processes
@@ -207,7 +208,7 @@ async fn lost_tables_are_built_again_on_spark_4() {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_embedded_metastore_warns_with_several_servers() {
-    let site = Site::without_context(Need::Spark.python(), 2, "").await;
+    let site = SqlServers::without_context(Need::Spark.python(), 2, "").await;
     let words = "embedded metastore in one server's data directory";
     let line = "contexts create sql --set spark.session.hive.enabled=true";
     warns(&site.user.run(line).await, words);
@@ -228,7 +229,7 @@ fn blocks(language: &str) -> Vec<&'static str> {
 }
 
 /// With its address.
-async fn metastore(site: &Site) -> (Started, String) {
+async fn metastore(site: &SqlServers) -> (Started, String) {
     let mut python = site.user.command(&Need::Spark.python());
     python.args(["-c", "import pyspark; print(pyspark.__path__[0])"]);
     let jars = format!("{}/jars/*", Started::new(python).end().await.ok());
@@ -247,7 +248,7 @@ async fn metastore(site: &Site) -> (Started, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tables_of_the_books_examples_outlive_their_context() {
     let small = "spark.context-settings.spark.databricks.delta.snapshotPartitions = 1";
-    let site = Site::without_context(Need::Spark.python(), 2, small).await;
+    let site = SqlServers::without_context(Need::Spark.python(), 2, small).await;
     let user = &site.user;
     let (running, address) = metastore(&site).await;
     for jar in [fetch("io/delta"), fetch("2.12/1.7.1")].concat() {

@@ -1,7 +1,7 @@
 //! Secret variables and Doyen's jar reach pods in Secrets. The driver's container is played by a
 //! process on this host, so that Spark also creates the pod of an executor.
 
-use super::{IMAGE, Site};
+use super::{IMAGE, OnKubernetes};
 use crate::cluster_managers::{SPARK_SOON, assert_refused, begin_creation};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -60,13 +60,13 @@ fn secret_volumes(pod: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// The Secret of the only driver's variables, and those that it mounts.
-pub(super) async fn of(site: &Site, pod: &Value) -> Vec<Value> {
+pub(super) async fn of(site: &OnKubernetes, pod: &Value) -> Vec<Value> {
     let count = 1 + secret_volumes(pod).count();
     site.wait_for("secrets", count).await
 }
 
 /// Does what the entry point of Spark's image does, with the pod's volumes in the site's folder.
-async fn run_container(site: &Site, pod: &Value, secrets: &[Value]) -> Running {
+async fn run_container(site: &OnKubernetes, pod: &Value, secrets: &[Value]) -> Running {
     let folder = site.folder.path();
     let container = &pod["spec"]["containers"][0];
     let here = |text: &Value| {
@@ -124,7 +124,7 @@ async fn run_container(site: &Site, pod: &Value, secrets: &[Value]) -> Running {
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_get_secret_variables_that_no_specification_shows() {
-    let site = Site::start().await;
+    let site = OnKubernetes::start().await;
     site.grant_the_books_role().await;
     let client = [
         ("spark.submit.deployMode", "client"),

@@ -1,6 +1,6 @@
 //! A ResourceManager with ACLs and restricted administrators. It has no node, so applications wait.
 
-use super::Site;
+use super::OnYarn;
 use crate::cluster_managers::{assert_refused, begin_creation, wait_for_report};
 use doyen_tests::api::Query;
 use doyen_tests::services::kerberos::Kerberos;
@@ -38,7 +38,7 @@ fn with_acls(more: &[(&str, &str)]) -> Options {
 /// The context gets one application, which is followed, and killed when the context is deleted.
 /// Returns who killed it, in YARN's words.
 pub(super) async fn queue_and_kill(
-    site: &Site,
+    site: &OnYarn,
     name: &'static str,
     settings: Query<'static>,
 ) -> String {
@@ -52,7 +52,7 @@ pub(super) async fn queue_and_kill(
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_by_user_shows_the_applications_of_proxy_users_too() {
-    let site = Site::start_with(&with_acls(&[BY_USER]), &[]).await;
+    let site = OnYarn::start_with(&with_acls(&[BY_USER]), &[]).await;
     let how = queue_and_kill(&site, "proxied", AS_ANNA).await;
     assert!(how.contains("killed by user anna"), "{how}");
 }
@@ -61,7 +61,7 @@ async fn a_list_by_user_shows_the_applications_of_proxy_users_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_that_hides_the_application_fails_the_creation_after_one_submission() {
     let options = with_acls(&[BY_USER, NO_PSEUDO_AUTHENTICATION]);
-    let site = Site::start_with(&options, &[]).await;
+    let site = OnYarn::start_with(&options, &[]).await;
     assert_refused(&site.api, "hidden", &[], BY_USER.0).await;
     assert_eq!(site.yarn.metrics().await.unwrap()["appsSubmitted"], 1);
 }
@@ -69,7 +69,7 @@ async fn a_list_that_hides_the_application_fails_the_creation_after_one_submissi
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kill_that_the_rest_api_denies_goes_over_rpc() {
-    let site = Site::start_with(&with_acls(&[NO_PSEUDO_AUTHENTICATION]), &[]).await;
+    let site = OnYarn::start_with(&with_acls(&[NO_PSEUDO_AUTHENTICATION]), &[]).await;
     let how = queue_and_kill(&site, "proxied", AS_ANNA).await;
     assert!(how.contains("killed by user anna"), "{how}");
 }
@@ -91,7 +91,7 @@ async fn with_kerberos_and_an_open_web_port_the_contexts_principal_kills() {
     let realm = format!("-Djava.security.krb5.conf={}", kerberos.config().display());
     options.java_options.push(realm);
     let variables = [("KRB5_CONFIG", kerberos.config().display().to_string())];
-    let site = Site::start_with(&options, &variables).await;
+    let site = OnYarn::start_with(&options, &variables).await;
     let login = vec![
         (
             "spark.kerberos.principal",

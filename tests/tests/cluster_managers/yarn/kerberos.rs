@@ -1,6 +1,6 @@
 //! YARN and HDFS with Kerberos, and delegation tokens that live for minutes instead of a week.
 
-use super::Site;
+use super::OnYarn;
 use crate::cluster_managers::{SPARK_SOON, assert_refused, wait_for_report};
 use doyen_tests::api::Query;
 use doyen_tests::program::root;
@@ -43,7 +43,7 @@ class RoundTrip(SparkJob):
 ";
 
 struct Secured {
-    site: Site,
+    site: OnYarn,
     /// The folder of `doyen.keytab`, `jobs.keytab` and `submitter.keytab`.
     keytabs: PathBuf,
     _hdfs: Hdfs,
@@ -93,18 +93,20 @@ impl Secured {
         hdfs.files(&for_all).await.unwrap();
         let mut cluster = secured_yarn(&identity, &hdfs);
         cluster.properties.extend(common);
-        let site = Site::start_adapted(&cluster, |options| {
-            options.use_hdfs(&hdfs);
-            options.extra += &blocks
+        let site = OnYarn::start_adapted(&cluster, |builder| {
+            let settings = blocks
                 .concat()
                 .replace("@EXAMPLE.ORG", &kerberos.principal(""))
                 .replace("/etc/doyen", keytabs.to_str().unwrap());
-            options.extra += "spark.context-settings.spark.yarn.stagingDir = \"hdfs:///user\"\n";
-            let config = kerberos.config().display().to_string();
-            options.environment.push(("KRB5_CONFIG".to_owned(), config));
+            let staging = "spark.context-settings.spark.yarn.stagingDir = \"hdfs:///user\"";
             // It is missing until a test logs in.
-            let cache = keytabs.join("submitter.ticket").display().to_string();
-            options.environment.push(("KRB5CCNAME".to_owned(), cache));
+            let cache = keytabs.join("submitter.ticket");
+            builder
+                .hdfs(&hdfs)
+                .settings(settings)
+                .settings(staging)
+                .env("KRB5_CONFIG", kerberos.config())
+                .env("KRB5CCNAME", cache)
         });
         let site = site.await;
         let jobs = job_wheel(&site.folder.path().join("source"));

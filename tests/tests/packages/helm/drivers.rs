@@ -4,10 +4,8 @@ use super::spark::{SPARK_SOON, get, token};
 use super::{BEHIND_INGRESS, CHART, REQUIRED, SAFE, assert_pod_is_admitted, object, release};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::create_spark_context;
+use doyen_tests::fixtures::{Fixture, create_spark_context};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::running::Running;
 use doyen_tests::services::kubernetes::Kubernetes;
 use doyen_tests::services::spark;
@@ -141,7 +139,7 @@ async fn assert_ports_agree(kubernetes: &Kubernetes, set: &Value) {
 }
 
 /// A server with the chart's service account, pod templates and settings of contexts.
-async fn start_server(kubernetes: &Kubernetes, folder: &Path, python: &Path) -> Cluster {
+async fn start_server(kubernetes: &Kubernetes, folder: &Path, python: &Path) -> Fixture {
     let files = object(kubernetes, "api/v1", "configmaps").await;
     for name in ["driver.yaml", "executor.yaml"] {
         fs::write(folder.join(name), text(&files["data"][name])).unwrap();
@@ -158,9 +156,7 @@ async fn start_server(kubernetes: &Kubernetes, folder: &Path, python: &Path) -> 
     let mut lines: Vec<_> = text(&files["data"]["doyen.conf"]).lines().collect();
     lines.retain(|line| starts.iter().any(|start| line.starts_with(start)));
     let ports = ports::free(2).unwrap();
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_spark(python).unwrap();
-    options.extra = format!(
+    let settings = format!(
         "{}\ndoyen.cluster-mode.work-dir = {folder:?}\nspark.context-settings {{\n\
          context-init-timeout = {}s, spark.driver.port = {}, spark.blockManager.port = {}\n\
          spark.kubernetes.authenticate.submission {{ caCertFile = {:?}, oauthTokenFile = {token_file:?} }}\n\
@@ -173,7 +169,8 @@ async fn start_server(kubernetes: &Kubernetes, folder: &Path, python: &Path) -> 
         ports[1],
         kubernetes.ca_file(),
     );
-    Cluster::start(options).await.unwrap()
+    let builder = Fixture::servers(1).spark(python).settings(settings);
+    builder.start().await
 }
 
 /// Waits for the first object that a query finds in the drivers' namespace.

@@ -1,10 +1,8 @@
 //! The chart's role and settings for Spark on Kubernetes, in a namespace other than `default`.
 
 use super::{CHART, REQUIRED, release};
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::fixtures::create_spark_context;
+use doyen_tests::fixtures::{Fixture, create_spark_context};
 use doyen_tests::needs::Need;
-use doyen_tests::program::find_doyen;
 use doyen_tests::services::conda;
 use doyen_tests::services::kubernetes::Kubernetes;
 use doyen_tests::wait;
@@ -95,13 +93,12 @@ async fn a_servers_pod_owns_its_executors_and_the_role_lets_a_context_delete_the
     created.await.unwrap();
 
     // One server stands for that pod, with its variables and the chart's settings of contexts.
-    let mut options = Options::new(find_doyen(), 1);
-    options.use_spark(&Need::Spark.python()).unwrap();
+    let mut builder = Fixture::servers(1).spark(&Need::Spark.python());
     let variables = &set["spec"]["template"]["spec"]["containers"][0]["env"];
     for variable in variables.as_array().unwrap() {
         if let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) {
             let value = value.replace("$(POD_NAME)", "doyen-0");
-            options.environment.push((name.to_owned(), value));
+            builder = builder.env(name, value);
         }
     }
     let config = get(&kubernetes, &format!("{NAMESPACE}/configmaps/doyen")).await;
@@ -110,7 +107,7 @@ async fn a_servers_pod_owns_its_executors_and_the_role_lets_a_context_delete_the
     let token_file = folder.path().join("account.token");
     fs::write(&token_file, token).unwrap();
     let seconds = SPARK_SOON.as_secs();
-    options.extra = format!(
+    builder = builder.settings(format!(
         "spark.master = {:?}\n{}\nspark.context-settings {{\n\
          forked-jvm-init-timeout = {seconds}s, context-init-timeout = {seconds}s\n\
          spark.kubernetes.authenticate {{ caCertFile = {:?}, oauthTokenFile = {token_file:?} }}\n\
@@ -119,8 +116,8 @@ async fn a_servers_pod_owns_its_executors_and_the_role_lets_a_context_delete_the
         kubernetes.master(),
         lines.join("\n"),
         kubernetes.ca_file(),
-    );
-    let server = Cluster::start(options).await.unwrap();
+    ));
+    let server = builder.start().await;
     let api = server.api(0);
     let created = create_spark_context(&api, "words", &[], SPARK_SOON);
     created.await.unwrap();

@@ -1,7 +1,7 @@
 //! A grant admits, and its absence refuses. Alice owns, Bob has grants, and Carol has none.
 
 use super::sessions;
-use super::site::{Site, expect};
+use super::site::{FeatureUpgrade, expect};
 use doyen_tests::api::{Api, encode};
 use doyen_tests::http::Call;
 use doyen_tests::livy::{self, Session};
@@ -15,7 +15,7 @@ const RUN: &str = "POST /jobs?context=team&cp=echo&mainClass=main&sync=true&time
 pub(super) struct Objects([String; 3]);
 
 impl Objects {
-    pub(super) async fn create(site: &Site) -> Self {
+    pub(super) async fn create(site: &FeatureUpgrade) -> Self {
         let [alice, _] = site.user("alice");
         alice.create_process_context("team").await.unwrap();
         alice.upload_executable("echo", ECHO).await.unwrap();
@@ -41,7 +41,7 @@ impl Objects {
     }
 
     /// Each server gives Carol grants, and the other one revokes them. Bob keeps his.
-    pub(super) async fn work(&self, site: &Site) {
+    pub(super) async fn work(&self, site: &FeatureUpgrade) {
         let [first, second] = &site.user("alice");
         for (here, there) in [(first, second), (second, first)] {
             self.share(here, "carol").await;
@@ -54,7 +54,7 @@ impl Objects {
         }
     }
 
-    async fn assert_status(&self, site: &Site, user: &str, status: u16) {
+    async fn assert_status(&self, site: &FeatureUpgrade, user: &str, status: u16) {
         for api in site.user(user) {
             for path in &self.0 {
                 expect(&api, &format!("GET {path}"), status).await;
@@ -65,7 +65,7 @@ impl Objects {
 }
 
 /// Server 0 is new. The old one takes the creator for the owner, but its writes keep the hand-over.
-pub(super) async fn hand_over_beside_old_server(site: &Site) {
+pub(super) async fn hand_over_beside_old_server(site: &FeatureUpgrade) {
     let [new, old] = site.user("alice");
     old.upload_executable("gift", ECHO).await.unwrap();
     expect(&new, "PUT /binaries/gift/owner?user=bob", 200).await;
@@ -82,7 +82,7 @@ pub(super) async fn hand_over_beside_old_server(site: &Site) {
 
 /// Server 0 is new. A revocation ends the session that it attached; the old server's only takes no
 /// more statements.
-pub(super) async fn revoke_beside_old_server(site: &Site, context: &str) {
+pub(super) async fn revoke_beside_old_server(site: &FeatureUpgrade, context: &str) {
     let [alice_at_new, alice_at_old] = site.user("alice");
     let [new, old] = &site.user("carol");
     let grant = format!("/contexts/{context}/grants?user=carol");

@@ -18,7 +18,7 @@ use grants::Objects;
 use rows::Rows;
 use serde_json::json;
 use sessions::Notebook;
-use site::{Site, Step, expect};
+use site::{FeatureUpgrade, Step, expect};
 use spares::Spare;
 
 /// Alice's Spark context with a driver of the release.
@@ -40,7 +40,7 @@ struct Workload {
 
 impl Workload {
     /// Makes what every release has.
-    async fn begin(site: &Site, held_bytes: usize) -> Self {
+    async fn begin(site: &FeatureUpgrade, held_bytes: usize) -> Self {
         quotas::hold(site).await;
         create_context(&site.user("alice")[0], OLD).await;
         Self {
@@ -53,7 +53,7 @@ impl Workload {
     }
 
     /// Uses every feature through both servers, and reads all that was stored before.
-    async fn work(&mut self, site: &Site) {
+    async fn work(&mut self, site: &FeatureUpgrade) {
         let alice = site.user("alice");
         for notebook in &mut self.notebooks {
             notebook.work(&alice).await;
@@ -69,7 +69,7 @@ impl Workload {
         quotas::work(site, self.held_bytes).await;
     }
 
-    async fn close_notebooks(&mut self, site: &Site) {
+    async fn close_notebooks(&mut self, site: &FeatureUpgrade) {
         let [alice, _] = site.user("alice");
         for notebook in self.notebooks.drain(..) {
             Session::numbered(&alice, notebook.id)
@@ -79,7 +79,7 @@ impl Workload {
         }
     }
 
-    async fn finish(mut self, site: Site) {
+    async fn finish(mut self, site: FeatureUpgrade) {
         self.close_notebooks(&site).await;
         stop_clean(site.cluster, &[OLD, NEW, "team", "held"]).await;
     }
@@ -92,7 +92,7 @@ async fn create_context(api: &Api, name: &str) {
         .unwrap();
 }
 
-async fn count_words(site: &Site, context: &str) {
+async fn count_words(site: &FeatureUpgrade, context: &str) {
     let class = "example_jobs.word_count.WordCountSparkSessionJob";
     let config = json!({"input": {"strings": ["a", "b", "a"]}});
     for api in site.user("alice") {
@@ -111,7 +111,7 @@ async fn from_1b809747_sessions_rows_grants_quotas_and_spares_stay_in_use() {
     let released = Release::Commit1b809747.program().unwrap();
     // A spare fits the servers of one version number. Under another, it is replaced.
     let versions_differ = operator::version_of(&released) != operator::version_of(find_doyen());
-    let mut site = Site::start(&released, &FEATURES.concat()).await;
+    let mut site = FeatureUpgrade::start(&released, &FEATURES.concat()).await;
     let mut workload = Workload::begin(&site, quotas::DATA_BYTES + quotas::BINARY.len()).await;
     workload.contexts.push(OLD);
     workload.objects.share(&site.user("alice")[0], "bob").await;
@@ -179,7 +179,7 @@ async fn from_1b809747_sessions_rows_grants_quotas_and_spares_stay_in_use() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_3_0_new_features_cover_old_objects_and_leave_a_way_back() {
     let released = Release::V0_3_0.program().unwrap();
-    let mut site = Site::start(&released, "").await;
+    let mut site = FeatureUpgrade::start(&released, "").await;
     // 0.3.0 records no uploader of a binary.
     let mut workload = Workload::begin(&site, quotas::DATA_BYTES).await;
     let [alice, _] = site.user("alice");
@@ -244,7 +244,7 @@ async fn from_0_3_0_new_features_cover_old_objects_and_leave_a_way_back() {
 }
 
 /// Server 0 is new. 0.3.0 honours no grant and lets anybody replace a binary, but keeps its owner.
-async fn share_beside_0_3_0(site: &Site, objects: &Objects) {
+async fn share_beside_0_3_0(site: &FeatureUpgrade, objects: &Objects) {
     let [alice, _] = site.user("alice");
     // The binary has no owner until it is uploaded again.
     expect(&alice, "POST /binaries/echo/grants?user=bob&right=use", 400).await;

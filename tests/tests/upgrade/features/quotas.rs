@@ -1,6 +1,6 @@
 //! Quinn's quota counts what either release has admitted.
 
-use super::site::{Site, expect};
+use super::site::{FeatureUpgrade, expect};
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Call;
@@ -13,7 +13,7 @@ pub(super) const BINARY: &str = "#!/bin/sh\nexec sleep 3600\n";
 pub(super) const DATA_BYTES: usize = 600;
 
 /// Takes a context, a job and bytes for the whole test. One more of each fits.
-pub(super) async fn hold(site: &Site) {
+pub(super) async fn hold(site: &FeatureUpgrade) {
     let [api, _] = site.user("quinn");
     api.upload_executable("sleep", BINARY).await.unwrap();
     livy::expect(&api, Call::post("/data/held", "x".repeat(DATA_BYTES)), 200)
@@ -24,7 +24,7 @@ pub(super) async fn hold(site: &Site) {
 }
 
 /// Each server admits up to the limits, both refuse more, and the other one frees the room.
-pub(super) async fn work(site: &Site, held_bytes: usize) {
+pub(super) async fn work(site: &FeatureUpgrade, held_bytes: usize) {
     let [first, second] = &site.user("quinn");
     for (here, there) in [(first, second), (second, first)] {
         let quota = &expect(here, "GET /quotas", 200).await[0];

@@ -1,6 +1,6 @@
 //! The stored rows of queries read the same in every release.
 
-use super::site::{Clients, Site};
+use super::site::{Clients, FeatureUpgrade};
 use bytes::Bytes;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::SOON;
@@ -62,7 +62,7 @@ impl Rows {
     }
 
     /// Fills half of [`BUDGET`], until the first query's rows have left their record.
-    pub(super) async fn force_move(&self, site: &Site) {
+    pub(super) async fn force_move(&self, site: &FeatureUpgrade) {
         assert!(!has_objects(site, &self.jobs[0]) && has_objects(site, &self.jobs[1]));
         let [api, _] = site.user("alice");
         let config = json!({"text": "x".repeat(15_000)});
@@ -78,7 +78,7 @@ impl Rows {
     }
 }
 
-fn has_objects(site: &Site, job: &str) -> bool {
+fn has_objects(site: &FeatureUpgrade, job: &str) -> bool {
     let shards = site.cluster.data_dir().join("binaries").read_dir().unwrap();
     let mut objects = shards.flat_map(|shard| shard.unwrap().path().read_dir().unwrap());
     let name = format!("rows-{job}");

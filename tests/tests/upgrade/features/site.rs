@@ -1,10 +1,9 @@
 //! Two servers on one host, with logins.
 
-use crate::access::support::TokenFile;
 use crate::upgrade::operator;
 use doyen_tests::api::Api;
-use doyen_tests::cluster::{Cluster, Options};
-use doyen_tests::http::{Call, Client};
+use doyen_tests::fixtures::{Fixture, TokenFile};
+use doyen_tests::http::Call;
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -42,13 +41,12 @@ impl Step {
     pub(super) const ALL: [Self; 3] = [Self::Install, Self::RestartFirst, Self::RestartSecond];
 }
 
-pub(super) struct Site {
-    pub(super) cluster: Cluster,
+pub(super) struct FeatureUpgrade {
+    pub(super) cluster: Fixture,
     tokens: BTreeMap<&'static str, String>,
-    _token_file: TokenFile,
 }
 
-impl Site {
+impl FeatureUpgrade {
     pub(super) async fn start(released: &Path, features: &str) -> Self {
         for program in [released, find_doyen()] {
             JobApi::without_archive(program, &Need::Spark.python()).unwrap();
@@ -56,21 +54,18 @@ impl Site {
         let file = TokenFile::new();
         let permissions = ["binaries", "contexts", "data", "jobs"];
         let tokens = USERS.map(|user| (user, file.add(user, &permissions)));
-        let mut options = Options::new(released, 2);
-        options.authorization = Some(format!("Bearer {}", file.add("admin", &["*"])));
-        options.extra = [&file.settings(), SPARK, FEATURES, features].concat();
+        let builder = Fixture::servers_of(released, 2)
+            .tokens(file)
+            .login("admin")
+            .settings([SPARK, FEATURES, features].concat());
         Self {
-            cluster: operator::start(released, options, |_| "bin/doyen".to_owned()).await,
+            cluster: operator::start(released, builder, |_| "bin/doyen".to_owned()).await,
             tokens: tokens.into(),
-            _token_file: file,
         }
     }
 
     pub(super) fn user(&self, name: &str) -> Clients {
-        [0, 1].map(|index| {
-            let client = Client::new(self.cluster.server(index).http_address());
-            Api::new(client.authorized(&format!("Bearer {}", self.tokens[name])))
-        })
+        [0, 1].map(|index| self.cluster.bearer_at(index, &self.tokens[name]))
     }
 
     pub(super) async fn take(&mut self, step: Step, program: &Path) {

@@ -1,7 +1,7 @@
 //! A pool with Spark, and a cheaper one with the `process` engine.
 
 use super::sessions::Notebook;
-use super::site::{Site, expect};
+use super::site::{FeatureUpgrade, expect};
 use doyen_tests::fixtures::{SOON, drivers};
 use doyen_tests::{procfs, wait};
 use serde_json::Value;
@@ -18,12 +18,17 @@ const START_WITHIN: Duration = Duration::from_secs(180);
 pub(super) struct Spare(Value);
 
 impl Spare {
-    pub(super) async fn ready(site: &Site) -> Self {
+    pub(super) async fn ready(site: &FeatureUpgrade) -> Self {
         Self(ready_in(site, "spark").await)
     }
 
     /// Opens a session for Alice at this server, which must get this spare.
-    pub(super) async fn take(self, site: &Site, server: usize, request: &Value) -> Notebook {
+    pub(super) async fn take(
+        self,
+        site: &FeatureUpgrade,
+        server: usize,
+        request: &Value,
+    ) -> Notebook {
         let api = &site.user("alice")[server];
         let notebook = Notebook::open(api, request).await;
         let session = expect(api, &format!("GET /sessions/{}", notebook.id), 200).await;
@@ -35,7 +40,7 @@ impl Spare {
         notebook
     }
 
-    pub(super) async fn wait_for_end(self, site: &Site) {
+    pub(super) async fn wait_for_end(self, site: &FeatureUpgrade) {
         let id = self.0["id"].as_str().unwrap();
         let ended = wait::until("the spare has ended", SOON, async || {
             let mut all = drivers(&site.cluster).into_iter();
@@ -51,7 +56,7 @@ impl Spare {
     }
 }
 
-async fn ready_in(site: &Site, name: &str) -> Value {
+async fn ready_in(site: &FeatureUpgrade, name: &str) -> Value {
     let holder = site.cluster.api(site.cluster.holder().await.unwrap());
     let ready = wait::until("a spare is ready", START_WITHIN, async || {
         let pools = expect(&holder, "GET /spares", 200).await;
@@ -64,7 +69,7 @@ async fn ready_in(site: &Site, name: &str) -> Value {
 }
 
 /// Server 1 holds the singleton and gets a spare. Server 0 gets one if it has the same version.
-pub(super) async fn ask_both_releases(site: &Site, versions_differ: bool) {
+pub(super) async fn ask_both_releases(site: &FeatureUpgrade, versions_differ: bool) {
     let [other, holder] = site.user("alice");
     for (api, gets_spare) in [(other, !versions_differ), (holder, true)] {
         let spare = ready_in(site, "process").await;
