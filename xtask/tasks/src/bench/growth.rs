@@ -83,7 +83,7 @@ enum Axis {
 }
 
 /// A site that grows along one axis.
-struct Site<'a> {
+struct GrowingCluster<'a> {
     options: &'a Options,
     cluster: Cluster,
     beside: Services,
@@ -112,7 +112,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
         if size == 0 {
             continue;
         }
-        let mut site = Site::start(&options).await?;
+        let mut site = GrowingCluster::start(&options).await?;
         site.grow(axis, 0..size).await?;
         let small = site.measure().await?;
         site.grow(axis, size..size * FACTOR).await?;
@@ -141,7 +141,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     Ok(Verdict::Good)
 }
 
-impl<'a> Site<'a> {
+impl<'a> GrowingCluster<'a> {
     /// Three servers and one context, which has run more than a page of jobs.
     async fn start(options: &'a Options) -> Result<Self> {
         let placement = Placement::Loopback(options.store);

@@ -1,7 +1,7 @@
 //! The faults of a run. They end neither the Spark contexts nor two of the servers, because a new
 //! process would hide the leaks of the old one.
 
-use super::site::Site;
+use super::site::SoakCluster;
 use anyhow::{Context, Result};
 use doyen_tests::running::{Fault as Signal, send};
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Fault {
     ];
 
     /// Returns once all servers are Up again.
-    pub(super) async fn inject(self, site: &mut Site) -> Result<()> {
+    pub(super) async fn inject(self, site: &mut SoakCluster) -> Result<()> {
         let cluster = &mut site.cluster;
         let victim = site.first_holder;
         match self {

@@ -25,7 +25,7 @@ use futures_util::future::join_all;
 use periods::Periods;
 use serde_json::{Map, Value};
 use series::Samples;
-use site::{Site, Tools};
+use site::{SoakCluster, Tools};
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -155,7 +155,11 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     };
     let mut samples = Samples::create(&output)?;
     let soak = async {
-        let mut site = say::step("start the site", Site::start(&options, &run, &output)).await?;
+        let mut site = say::step(
+            "start the site",
+            SoakCluster::start(&options, &run, &output),
+        )
+        .await?;
         if let Err(error) = soak(&options, &run, &mut site, &mut samples).await {
             run.account.wrong(format!("the run ended early: {error:#}"));
         }
@@ -191,7 +195,12 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     Ok(Verdict::of(is_good))
 }
 
-async fn soak(options: &Options, run: &Run, site: &mut Site, samples: &mut Samples) -> Result<()> {
+async fn soak(
+    options: &Options,
+    run: &Run,
+    site: &mut SoakCluster,
+    samples: &mut Samples,
+) -> Result<()> {
     let teams = [0, 1].map(|index| Team::new(run, index, site.doors(), options.leak && index == 0));
     for (team, name) in teams.iter().zip(TEAMS) {
         let contexts = async { team.set_up().await.map_err(anyhow::Error::msg) };
@@ -210,7 +219,12 @@ async fn soak(options: &Options, run: &Run, site: &mut Site, samples: &mut Sampl
 }
 
 /// Takes samples, and injects a fault now and then between two of them.
-async fn operate(run: &Run, site: &mut Site, samples: &mut Samples, start: Instant) -> Result<()> {
+async fn operate(
+    run: &Run,
+    site: &mut SoakCluster,
+    samples: &mut Samples,
+    start: Instant,
+) -> Result<()> {
     let mut ticks = interval(run.periods.sample_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut faults = Fault::ALL.into_iter().cycle();

@@ -1,7 +1,7 @@
 //! Measures the site's processes and folders.
 
 use super::series::{Measure, Sample};
-use super::site::Site;
+use super::site::SoakCluster;
 use anyhow::{Context, Result, anyhow};
 use doyen_tests::services::java_program;
 use doyen_tests::{leftovers, procfs};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(super) async fn read(site: &Site) -> Result<Sample> {
+pub(super) async fn read(site: &SoakCluster) -> Result<Sample> {
     let mut sample = Sample::default();
     timeout(READ_TIMEOUT, processes(site, &mut sample)).await??;
     timeout(READ_TIMEOUT, site.stores.read(&mut sample)).await??;
@@ -46,7 +46,7 @@ impl Tree {
     }
 }
 
-async fn processes(site: &Site, sample: &mut Sample) -> Result<()> {
+async fn processes(site: &SoakCluster, sample: &mut Sample) -> Result<()> {
     let all = leftovers::of_folder(site.cluster.path());
     sample.add("site", Measure::Processes, all.len() as u64);
     for index in 0..site.cluster.len() {
@@ -169,7 +169,7 @@ fn used_kib(heap_info: &str, area: &str) -> Option<u64> {
     line.split_once("used ")?.1.split_once('K')?.0.parse().ok()
 }
 
-fn folders(site: &Site, sample: &mut Sample) {
+fn folders(site: &SoakCluster, sample: &mut Sample) {
     let mut sizes = BTreeMap::<_, u64>::new();
     for (path, bytes) in entries(site.cluster.path()) {
         let path = path.to_string_lossy();

@@ -68,7 +68,7 @@ pub(super) struct Doors {
 }
 
 /// Dropping it saves the logs, and ends all processes.
-pub(super) struct Site {
+pub(super) struct SoakCluster {
     pub(super) cluster: Cluster,
     pub(super) stores: Stores,
     /// The one server that faults end.
@@ -79,7 +79,7 @@ pub(super) struct Site {
     output: PathBuf,
 }
 
-impl Site {
+impl SoakCluster {
     pub(super) async fn start(options: &Options, run: &Run, output: &Path) -> Result<Self> {
         let mut servers = cluster::Options::new(&run.tools.doyen, SERVERS);
         servers.use_spark(&run.tools.python)?;
@@ -145,7 +145,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for SoakCluster {
     fn drop(&mut self) {
         if let Err(error) = self.save_logs() {
             say::note(format!(

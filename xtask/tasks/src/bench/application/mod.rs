@@ -52,7 +52,7 @@ enum Way {
     Shared,
 }
 
-struct Site<'a> {
+struct ScriptRunner<'a> {
     doyen: PathBuf,
     url: String,
     python: &'a Path,
@@ -67,7 +67,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start_with(&options.common, Some(&python), POOL).await?;
     let api = cluster.api(0);
-    let site = Site {
+    let site = ScriptRunner {
         doyen: build_doyen(options.common.profile.into())?,
         url: api.client().url(""),
         python: &python,
@@ -110,7 +110,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     end(cluster, machine, &options.common, result).await
 }
 
-impl Site<'_> {
+impl ScriptRunner<'_> {
     async fn time(&self, way: Way) -> Result<f64> {
         let mut command = self.command(way);
         command.arg(root().join(SCRIPT)).arg(&self.table);

@@ -15,7 +15,7 @@ use doyen_tests::program::build_doyen;
 use phases::{Calibration, Point};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
-use site::{Site, Totals, Workload};
+use site::{FloodedCluster, Totals, Workload};
 use std::path::PathBuf;
 
 const HELP: &str = "\
@@ -146,7 +146,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let machine = Machine::before();
     let mut totals = Totals::default();
     let mut all = Vec::new();
-    let mut site = Site::start(&options, &program).await?;
+    let mut site = FloodedCluster::start(&options, &program).await?;
     let jobs = phases::calibrate(&site, Workload::Jobs).await?;
     for &workload in Workload::value_variants() {
         if options.workload.is_some_and(|only| only != workload) {
@@ -172,7 +172,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
             }
             // No phase inherits another's backlog.
             site.finish(&mut totals)?;
-            site = Site::start(&options, &program).await?;
+            site = FloodedCluster::start(&options, &program).await?;
             phases::measure(&mut site, phase, jobs.capacity, figures).await;
         }
     }

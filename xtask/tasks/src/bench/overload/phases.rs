@@ -1,6 +1,6 @@
 //! The load of each phase, and its figures.
 
-use super::site::{Site, User, Workload};
+use super::site::{FloodedCluster, User, Workload};
 use super::{Figures, Phase};
 use crate::bench::shared::name;
 use crate::bench::stats::{Times, rounded};
@@ -57,7 +57,10 @@ pub(super) struct Point {
     answers: BTreeMap<String, usize>,
 }
 
-pub(super) async fn calibrate(site: &Site<'_>, workload: Workload) -> Result<Calibration> {
+pub(super) async fn calibrate(
+    site: &FloodedCluster<'_>,
+    workload: Workload,
+) -> Result<Calibration> {
     let step = Step::begin(format!("{}: cost", name(&workload)));
     sleep(SETTLE).await;
     let idle = store_rate(site, Throttle::requests, sleep(2 * SETTLE)).await;
@@ -88,7 +91,7 @@ pub(super) async fn calibrate(site: &Site<'_>, workload: Workload) -> Result<Cal
     Ok(calibration)
 }
 
-async fn capacity(site: &Site<'_>, workload: Workload) -> f64 {
+async fn capacity(site: &FloodedCluster<'_>, workload: Workload) -> f64 {
     let start = Instant::now();
     let end = start + step_time(site);
     let mut clients = JoinSet::new();
@@ -118,7 +121,7 @@ async fn capacity(site: &Site<'_>, workload: Workload) -> f64 {
 
 /// Runs a phase, and fills in its figures.
 pub(super) async fn measure(
-    site: &mut Site<'_>,
+    site: &mut FloodedCluster<'_>,
     phase: Phase,
     job_capacity: f64,
     figures: &mut Figures,
@@ -154,7 +157,7 @@ pub(super) async fn measure(
     ));
 }
 
-async fn curve(site: &mut Site<'_>, figures: &Figures) -> Vec<Point> {
+async fn curve(site: &mut FloodedCluster<'_>, figures: &Figures) -> Vec<Point> {
     // A step begins while the requests of the one before are still open.
     let mut floods = JoinSet::new();
     let mut steps = Vec::new();
@@ -194,7 +197,7 @@ async fn curve(site: &mut Site<'_>, figures: &Figures) -> Vec<Point> {
     points.collect()
 }
 
-async fn recovery_seconds(site: &mut Site<'_>, figures: &Figures) -> Option<f64> {
+async fn recovery_seconds(site: &mut FloodedCluster<'_>, figures: &Figures) -> Option<f64> {
     let offered = AROUND_PAUSE * figures.calibration.capacity;
     let time = from_now(SETTLE + PAUSE + 3 * step_time(site));
     let pause = async {
@@ -221,7 +224,11 @@ async fn recovery_seconds(site: &mut Site<'_>, figures: &Figures) -> Option<f64>
     recovery.map(|time| rounded(time.as_secs_f64()))
 }
 
-async fn neighbour_ratio(site: &mut Site<'_>, figures: &Figures, job_capacity: f64) -> f64 {
+async fn neighbour_ratio(
+    site: &mut FloodedCluster<'_>,
+    figures: &Figures,
+    job_capacity: f64,
+) -> f64 {
     let time = from_now(3 * step_time(site));
     let offered = FLOOD * figures.calibration.capacity;
     let (flood, modest) = tokio::join!(
@@ -258,13 +265,13 @@ async fn send(
 }
 
 /// The share of the store's capacity that is used from now until `end`.
-async fn utilisation(site: &Site<'_>, end: Instant) -> f64 {
+async fn utilisation(site: &FloodedCluster<'_>, end: Instant) -> f64 {
     let rate = store_rate(site, Throttle::units, sleep_until(end.into())).await;
     rounded(rate / f64::from(site.options.store_rate()))
 }
 
 async fn store_rate(
-    site: &Site<'_>,
+    site: &FloodedCluster<'_>,
     count: fn(&Throttle) -> u64,
     during: impl Future<Output = ()>,
 ) -> f64 {
@@ -274,7 +281,7 @@ async fn store_rate(
     (count(&site.servers.throttle) - before) as f64 / start.elapsed().as_secs_f64()
 }
 
-const fn step_time(site: &Site<'_>) -> Duration {
+const fn step_time(site: &FloodedCluster<'_>) -> Duration {
     Duration::from_secs(site.options.seconds)
 }
 

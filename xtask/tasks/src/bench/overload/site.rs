@@ -91,7 +91,7 @@ pub(super) struct Totals {
 }
 
 /// Keeps the servers' logs when it is dropped, unless it has finished without a failure.
-pub(super) struct Site<'a> {
+pub(super) struct FloodedCluster<'a> {
     pub(super) options: &'a Options,
     pub(super) servers: ThrottledCluster,
     pub(super) flooder: User,
@@ -104,7 +104,7 @@ pub(super) struct Site<'a> {
     _tokens: TempDir,
 }
 
-impl<'a> Site<'a> {
+impl<'a> FloodedCluster<'a> {
     pub(super) async fn start(options: &'a Options, program: &Path) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let tokens = folder.path().join("tokens");
@@ -173,7 +173,7 @@ impl<'a> Site<'a> {
     }
 }
 
-impl Drop for Site<'_> {
+impl Drop for FloodedCluster<'_> {
     fn drop(&mut self) {
         if !self.has_passed || self.options.keep_logs {
             keep_logs(&self.servers.cluster, "overload");
