@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn top_words_are_merged_sorted_and_long_enough() {
+    fn top_words_are_merged_and_sorted() {
         let counts =
             json!({"Laws,": 3, "laws": 4, "people": 2, "the": 78, "World.": 1, "world": 6});
         // `laws` has four letters.
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_and_the_executables_are_there() {
+    fn text_and_executables_exist() {
         let work = Work::of(Engine::Process, Vec::new()).unwrap();
         assert!(work.text.len() > 50);
         for name in ["word_count", "long_job", "quick_job"] {

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_event_of_its_kind_is_told_with_its_server() {
+    fn first_event_names_its_server() {
         let event = |ms: u32, name: &str| Event {
             name: name.to_owned(),
             at_ms: f64::from(ms),

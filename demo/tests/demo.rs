@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 
 #[doyen_tests::needs(Curl)]
 #[test]
-fn what_keep_prints_can_be_played_and_ended_as_it_says() {
+fn commands_printed_by_keep_work() {
     let output = Command::new(env!("CARGO_BIN_EXE_doyen-demo"))
         .args(["--engine", "process", "--keep", "--json"])
         .env("DOYEN_BIN", find_doyen())

@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_is_read_as_text_and_as_identity() {
+    fn holder_as_text_or_identity() {
         for holder in [
             json!("127.0.0.1:1"),
             json!("127.0.0.1:1#0a"),
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn all_up_wants_every_server_up_reachable_and_a_holder_among_them() {
+    fn conditions_of_all_up() {
         let holder = json!("127.0.0.1:1");
         let one = ["127.0.0.1:1".to_owned()];
         let state = |status, reachable, holder| {

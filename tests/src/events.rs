@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_read_flat_and_nested_and_other_lines_are_passed_over() {
+    fn flat_nested_and_foreign_lines() {
         let flat = r#"{"timestamp":"2023-11-14T22:13:20.123Z","event":"office-taken","epoch":7,"by":"proof"}"#;
         let event = Event::parse(flat).unwrap();
         assert_eq!(

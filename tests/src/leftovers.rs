@@ -96,7 +96,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn processes_are_found_by_argument_environment_folder_and_open_file_and_swept_away() {
+    fn processes_are_found_and_swept() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path();
         assert!(of_folder(path).is_empty());

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn expected_answers_are_successes_and_503_is_a_failure() {
+    async fn status_503_is_a_failure() {
         let json = r#"{"status":"ERROR"}"#;
         let good: &'static str = Box::leak(
             format!(

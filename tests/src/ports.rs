@@ -54,7 +54,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn ports_are_different_and_can_be_bound() {
+    fn ports_are_distinct_and_free() {
         let ports = super::free(8).unwrap();
         assert_eq!(ports.iter().collect::<BTreeSet<_>>().len(), 8);
         for port in ports {

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_memory_and_a_command_line() {
+    fn own_memory_and_command_line() {
         let me = std::process::id();
         assert!(is_alive(me));
         assert!(resident_bytes(me).unwrap() > 100_000);

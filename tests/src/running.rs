@@ -177,7 +177,7 @@ mod tests {
     use crate::procfs;
 
     #[tokio::test]
-    async fn a_child_is_signalled_waited_for_and_read() {
+    async fn signal_wait_and_read() {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
         command.args([
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_gives_its_output_or_its_last_words() {
+    fn output_or_last_error_lines() {
         let shell = |script| run(Command::new("sh").args(["-c", script]));
         assert_eq!(shell("echo yes").unwrap(), "yes\n");
         let error = shell("echo no >&2; exit 3").unwrap_err().to_string();

@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_deadline_names_what_and_the_last_answer() {
+    async fn timeout_names_the_last_answer() {
         let error = until::<(), _>("rain", Duration::from_millis(30), async || {
             Err("sun".to_owned())
         })
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_never_comes_ends_at_the_deadline_too() {
+    async fn hanging_condition_times_out() {
         let limit = Duration::from_millis(30);
         let error =
             until::<(), std::io::Error>("it", limit, async || std::future::pending().await).await;

@@ -74,7 +74,7 @@ mod tests {
     use std::io::Read;
 
     #[test]
-    fn a_wheel_holds_the_sources_and_its_metadata() {
+    fn holds_sources_and_metadata() {
         let folder = tempfile::tempdir().unwrap();
         let package = folder.path().join("jobs");
         fs::create_dir_all(package.join("__pycache__")).unwrap();

@@ -94,7 +94,7 @@ async fn assert_whole(cluster: &Cluster, acknowledged: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_site_under_load_is_restored_beside_itself_and_neither_disturbs_the_other() {
+async fn restore_beside_a_running_site() {
     let mut original = empty_site(1, "");
     original.start_all().await;
     let api = original.api(0);
@@ -175,7 +175,7 @@ async fn migrate_through(stores: &[String]) {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_site_moves_to_postgres_with_its_binaries_and_back() {
+async fn move_to_postgres_and_back() {
     let server = Postgres::start().await.unwrap();
     let url = server.url(server.port);
     let settings =
@@ -185,7 +185,7 @@ async fn a_site_moves_to_postgres_with_its_binaries_and_back() {
 
 #[needs(Heavy, Java, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_site_moves_to_zookeeper_and_s3_and_back() {
+async fn move_to_zookeeper_and_s3() {
     let servers = start_zookeeper().await;
     let bucket = Minio::start().await.unwrap();
     let site = Fixture::servers(1).zookeeper(&servers.connection_string());
@@ -201,7 +201,7 @@ async fn a_site_moves_to_zookeeper_and_s3_and_back() {
 /// Every later release must pass this with the same two files. The site was backed up while a job
 /// ran; `format-1.json` has what it answered, and its token, which no other site knows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_format_1_is_restored_with_its_tokens_and_backed_up_again_when_stopped() {
+async fn format_1_is_restored() {
     let expected = fs::read(golden().with_extension("json")).unwrap();
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let answers: Answers = serde_json::from_value(expected["answers"].clone()).unwrap();
@@ -235,7 +235,7 @@ async fn a_backup_of_format_1_is_restored_with_its_tokens_and_backed_up_again_wh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request() {
+async fn orphaned_binaries_reused_on_request() {
     let first = empty_site(1, "");
     let mut second = empty_site(1, "");
     doyen(&first, "restore", &golden(), &[])
@@ -259,7 +259,7 @@ async fn binaries_that_outlived_their_metadata_store_are_reused_only_on_request(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_site_has_livys_batches_and_gives_none_of_the_originals_ids() {
+async fn restored_batches_get_new_ids() {
     let mut original = empty_site(1, "");
     let mut copy = empty_site(1, "");
     original.start_all().await;

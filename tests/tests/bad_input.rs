@@ -38,7 +38,7 @@ async fn check(api: &Api, cases: Vec<Case>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unknown_and_duplicate_names_are_told_as_the_predecessor_tells_them() {
+async fn name_errors_match_spark_jobserver() {
     let cluster = cluster_with(1, "doyen.allowed-origins = [\"https://ui.example\"]").await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
@@ -152,7 +152,7 @@ fn unfit_requests() -> Vec<Case> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bodies_that_are_empty_huge_cyclic_or_deep_are_refused_and_the_server_lives() {
+async fn malformed_bodies_are_refused() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
@@ -298,7 +298,7 @@ fn texts() -> Vec<Case> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_gets_what_was_posted_or_the_client_gets_the_cause() {
+async fn job_gets_the_posted_configuration() {
     let cluster = echo_cluster("").await;
     let api = cluster.api(0);
     check(&api, texts()).await;
@@ -321,7 +321,7 @@ async fn a_job_gets_what_was_posted_or_the_client_gets_the_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_json_body_of_6_mb_arrives_whole_and_takes_little_memory() {
+async fn large_json_takes_little_memory() {
     let cluster = echo_cluster("").await;
     let api = cluster.api(0);
     let pid = cluster.server(0).pid().unwrap();
@@ -340,7 +340,7 @@ async fn a_json_body_of_6_mb_arrives_whole_and_takes_little_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn max_content_length_limits_the_body_of_a_job() {
+async fn max_content_length_limits_jobs() {
     let cluster = echo_cluster("akka.http.server.parsing.max-content-length = 1000").await;
     let key = "1000 bytes (akka.http.server.parsing.max-content-length)";
     let cases = vec![
@@ -358,7 +358,7 @@ fn full_of(value: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bodies_of_very_many_small_values_take_little_memory_also_many_at_once() {
+async fn many_small_values_take_little_memory() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let pid = cluster.server(0).pid().unwrap();
@@ -386,7 +386,7 @@ async fn bodies_of_very_many_small_values_take_little_memory_also_many_at_once()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_of_30_mib_is_streamed_in_constant_memory_and_read_back_by_a_job() {
+async fn large_upload_is_streamed() {
     let cluster = cluster(2).await;
     let api = cluster.api(0);
     let pid = cluster.server(0).pid().unwrap();
@@ -420,7 +420,7 @@ async fn an_upload_of_30_mib_is_streamed_in_constant_memory_and_read_back_by_a_j
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_that_behave_badly_end_with_an_error_that_shows_their_last_words() {
+async fn failing_jobs_show_last_output() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
@@ -470,7 +470,7 @@ async fn jobs_that_behave_badly_end_with_an_error_that_shows_their_last_words() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_that_prints_a_gigabyte_finishes_and_fills_no_disk() {
+async fn gigabyte_of_output_fills_no_disk() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();

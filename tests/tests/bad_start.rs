@@ -28,7 +28,7 @@ fn config(folder: &Path, lines: &str) -> String {
 }
 
 #[tokio::test]
-async fn bad_configurations_exit_2_and_name_file_key_and_form() {
+async fn bad_configuration_exits_2() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
     for (lines, parts) in [
@@ -66,7 +66,7 @@ async fn bad_configurations_exit_2_and_name_file_key_and_form() {
 }
 
 #[tokio::test]
-async fn config_check_says_the_same_without_starting_anything() {
+async fn config_check_agrees() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a.conf");
     fs::write(&file, config(folder.path(), "spark.jobserver.port = many")).unwrap();
@@ -84,7 +84,7 @@ async fn config_check_says_the_same_without_starting_anything() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_named_with_its_key() {
+async fn used_port_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -106,7 +106,7 @@ async fn a_port_in_use_is_named_with_its_key() {
 }
 
 #[tokio::test]
-async fn a_data_directory_that_cannot_be_used_is_named() {
+async fn unusable_data_directory_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
     let ports = doyen_tests::ports::free(2).unwrap();
@@ -128,7 +128,7 @@ async fn a_data_directory_that_cannot_be_used_is_named() {
 }
 
 #[tokio::test]
-async fn a_cache_that_everybody_may_change_is_refused_as_a_wrong_configuration() {
+async fn world_writable_cache_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
     let cache = folder.path().join("cache");
@@ -146,7 +146,7 @@ async fn a_cache_that_everybody_may_change_is_refused_as_a_wrong_configuration()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_on_the_cluster_port_hurts_nobody() {
+async fn garbage_on_the_cluster_port() {
     let mut cluster = cluster(2).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let port = cluster.server(0).member;
@@ -182,7 +182,7 @@ async fn garbage_on_the_cluster_port_hurts_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_of_another_store_is_refused_and_both_are_named() {
+async fn peer_of_another_store_refused() {
     let ours = cluster(1).await;
     // A server of another data directory that has ours in its seed list.
     let settings = format!(
@@ -216,7 +216,7 @@ async fn a_peer_of_another_store_is_refused_and_both_are_named() {
 
 /// A full disk: what it would log is lost, and nothing else.
 #[tokio::test]
-async fn a_log_that_cannot_be_written_ends_nobody() {
+async fn unwritable_log_is_harmless() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
     let file = path.join("server.conf");
@@ -233,7 +233,7 @@ async fn a_log_that_cannot_be_written_ends_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_waits_for_healthz_only_is_served() {
+async fn served_as_soon_as_healthy() {
     let mut cluster = Fixture::servers(1).prepare();
     cluster.start_server(0).unwrap();
     let api = cluster.api(0);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_runs_through_each_server_and_is_read_at_each_other_at_once() {
+async fn jobs_are_visible_everywhere() {
     let cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     for index in 0..3 {
@@ -50,7 +50,7 @@ async fn a_job_runs_through_each_server_and_is_read_at_each_other_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn contexts_and_binaries_written_at_one_server_are_seen_at_the_next_read_of_every_other() {
+async fn writes_are_visible_everywhere() {
     let cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     for index in 0..3 {
@@ -90,7 +90,7 @@ async fn contexts_and_binaries_written_at_one_server_are_seen_at_the_next_read_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_view_of_the_cluster_is_the_same_everywhere() {
+async fn servers_agree_on_the_cluster() {
     // That all name one holder and one epoch, the start has waited for; both may change since, when a
     // busy machine lets the holder starve.
     let cluster = cluster(3).await;
@@ -155,7 +155,7 @@ async fn the_view_of_the_cluster_is_the_same_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn synchronous_jobs_and_ad_hoc_contexts_answer_with_the_result() {
+async fn synchronous_and_adhoc_jobs() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();
@@ -197,7 +197,7 @@ async fn synchronous_jobs_and_ad_hoc_contexts_answer_with_the_result() {
 
 /// One slot and room for two behind it: the fourth job is told to come back, the others run in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_beyond_the_slots_queue_if_they_may() {
+async fn jobs_queue_beyond_the_slots() {
     let queue = "spark.jobserver.max-jobs-per-context = 1\n\
                  doyen.max-queued-jobs-per-context = 2";
     let mut cluster = cluster_with(2, queue).await;

@@ -90,7 +90,7 @@ fn assert_blames(reply: &Reply, words: &str) {
 
 #[needs(Heavy, Mounts, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn work_avoids_the_full_disk_of_the_holder_until_it_has_room() {
+async fn work_avoids_a_full_disk() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }
@@ -118,7 +118,7 @@ async fn work_avoids_the_full_disk_of_the_holder_until_it_has_room() {
 
 #[needs(Mounts, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_whose_binary_does_not_fit_moves_or_fails_with_the_host() {
+async fn binary_that_does_not_fit() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }
@@ -163,7 +163,7 @@ async fn a_job_whose_binary_does_not_fit_moves_or_fails_with_the_host() {
 
 #[needs(Mounts)]
 #[tokio::test]
-async fn one_server_tells_its_own_faults_from_those_of_users() {
+async fn host_faults_differ_from_user_errors() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }
@@ -231,7 +231,7 @@ async fn create_on(cluster: &Cluster, option: &str) -> Reply {
 
 #[needs(Heavy, Mounts, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_names_its_own_full_disk_and_no_drain_moves_a_context_there() {
+async fn drain_avoids_a_full_disk() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }

@@ -138,7 +138,7 @@ impl Visitor {
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_is_uploaded_run_and_followed_with_hostile_names_on_every_page() {
+async fn hostile_names_on_every_page() {
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let folder = visitor.folder.path();
@@ -254,9 +254,10 @@ async fn long_job() -> (Fixture, String) {
     (cluster, format!("/console/jobs/{}", job.unwrap()))
 }
 
+/// A browser that leaves frees its streams.
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_streams() {
+async fn page_filter_and_kill_jobs() {
     let (cluster, job_page) = long_job().await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let api = cluster.api(0);
@@ -305,7 +306,7 @@ async fn jobs_are_paged_filtered_and_killed_and_a_browser_that_leaves_frees_its_
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn open_pages_report_a_dead_driver_a_dead_server_and_their_own_outage() {
+async fn open_pages_report_outages() {
     let mut cluster = cluster(2).await;
     let holder = cluster.holder().await.unwrap();
     let other = 1 - holder;
@@ -382,7 +383,7 @@ class Waits(SparkJob):
 
 #[needs(Heavy, Spark, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spark_job_shows_its_progress_and_its_context_its_named_objects_and_the_spark_ui() {
+async fn spark_progress_objects_and_ui() {
     let cluster = Fixture::servers(1)
         .settings("spark.context-settings.context-init-timeout = 300s")
         .python(Need::Spark.python())
@@ -417,7 +418,7 @@ async fn a_spark_job_shows_its_progress_and_its_context_its_named_objects_and_th
 
 #[needs(Heavy, Browser, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_query_is_run_paged_and_downloaded() {
+async fn run_page_and_download_query() {
     let cluster = cluster_with(1, "spark.context-settings.context-init-timeout = 300s").await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let created = fixtures::create_spark_context(&visitor.api, "etl", &[], SOON * 3);
@@ -452,7 +453,7 @@ async fn a_query_is_run_paged_and_downloaded() {
 
 #[needs(Heavy, Browser, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_shows_its_sessions_and_their_statements() {
+async fn context_shows_sessions_and_statements() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let created = fixtures::create_spark_context(&api, "sales", &[], SOON);

@@ -42,7 +42,7 @@ async fn restart_cause(api: &Api, attempt: u32) -> String {
 }
 
 #[test]
-fn the_images_variable_is_checked_with_the_configuration() {
+fn image_variable_is_checked() {
     let folder = tempfile::tempdir().unwrap();
     let data_dir = format!("doyen.data-dir={}", folder.path().display());
     for (value, is_valid) in [("1", true), ("FALSE", true), ("", true), ("maybe", false)] {
@@ -54,9 +54,10 @@ fn the_images_variable_is_checked_with_the_configuration() {
     }
 }
 
+/// The lock of an earlier attempt says nothing of a driver in another container.
 #[needs(Java, Hosts, Containers)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_free_lock_of_an_earlier_attempt_does_not_prove_the_death_of_a_driver_next_door() {
+async fn free_lock_proves_no_death() {
     let mut site = site().await;
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(holder);
@@ -86,7 +87,7 @@ async fn the_free_lock_of_an_earlier_attempt_does_not_prove_the_death_of_a_drive
 
 #[needs(Java, Hosts, Containers)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_container_records_the_end_of_its_drivers_and_they_restart_elsewhere() {
+async fn stopped_container_moves_its_drivers() {
     let mut site = site().await;
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(1 - holder);
@@ -106,7 +107,7 @@ async fn a_stopped_container_records_the_end_of_its_drivers_and_they_restart_els
 
 #[needs(Java, Hosts, Containers)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_volume_of_a_killed_container_proves_that_its_drivers_are_gone() {
+async fn only_volume_proves_drivers_gone() {
     let mut site = site().await;
     let holder = site.cluster.holder().await.unwrap();
     let api = site.cluster.api(1 - holder);

@@ -31,7 +31,7 @@ const EVERY: Duration = Duration::from_millis(50);
 
 #[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn behind_haproxy_nobody_notices_that_the_oldest_server_is_killed() {
+async fn haproxy_hides_a_killed_server() {
     kill_the_oldest_behind(async |address, servers, folder| {
         HaProxy::start(address, servers, folder, &mut |_| ())
             .await
@@ -103,7 +103,7 @@ fn dying(posts: &Arc<AtomicUsize>) -> SocketAddr {
 
 #[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn haproxy_repeats_a_post_only_if_it_has_a_key() {
+async fn haproxy_repeats_only_keyed_posts() {
     let posts = Arc::default();
     let servers = [dying(&posts), dying(&posts)];
     let folder = tempfile::tempdir().unwrap();
@@ -175,7 +175,7 @@ async fn server_driver_and_store_survive_sighup() {
 
 #[needs(Monit)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
+async fn monit_restarts_and_stops_servers() {
     let mut cluster = Fixture::servers(1).prepare();
     fs::create_dir(cluster.path().join("conf.d")).unwrap();
     let server = cluster.server(0);
@@ -217,7 +217,7 @@ async fn monit_starts_a_killed_server_again_and_stops_one_in_order() {
 
 #[needs(Systemd)]
 #[test]
-fn systemd_finds_nothing_wrong_with_the_unit() {
+fn systemd_accepts_the_unit() {
     let unit = fs::read_to_string(root().join("docs/deploy/doyen@.service")).unwrap();
     let program = "/usr/local/bin/doyen";
     assert!(unit.contains(program), "{unit}");

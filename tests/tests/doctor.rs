@@ -63,7 +63,7 @@ impl Report {
 }
 
 #[test]
-fn a_site_that_has_never_run_is_checked_and_left_as_it_is() {
+fn new_site_is_left_untouched() {
     let site = site(2);
     let files = || fs::read_dir(site.path()).unwrap().count();
     let before = files();
@@ -79,7 +79,7 @@ fn a_site_that_has_never_run_is_checked_and_left_as_it_is() {
 }
 
 #[test]
-fn a_keytab_of_the_store_that_may_impersonate_is_named_if_drivers_would_get_it() {
+fn impersonating_keytab_is_named() {
     let site = site(1);
     let port = ports::free(1).unwrap()[0];
     let rule = "<name>hadoop.proxyuser.doyen.hosts</name><value>*</value>";
@@ -108,7 +108,7 @@ fn a_keytab_of_the_store_that_may_impersonate_is_named_if_drivers_would_get_it()
 }
 
 #[test]
-fn only_a_setting_without_effect_is_to_be_removed() {
+fn only_ineffective_settings_are_flagged() {
     let site = site(1);
     for (key, is_needless) in [("cleanup-grace", false), ("no-such-time", true)] {
         let report = Report::of(&site, &[], &[&format!("doyen.times.{key}=1h")]);
@@ -131,7 +131,7 @@ fn spark_java_and_python_are_found() {
 }
 
 #[test]
-fn places_where_tables_can_be_lost_are_named() {
+fn volatile_table_locations_are_named() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     for file in [
@@ -179,7 +179,7 @@ fn places_where_tables_can_be_lost_are_named() {
 }
 
 #[test]
-fn a_spark_and_java_that_cannot_serve_the_site_fail() {
+fn unsuitable_spark_and_java_fail() {
     let site = site(1);
     let check = |jars: &[&str], java: u32, settings: &[&str]| {
         let folder = tempfile::tempdir().unwrap();
@@ -224,7 +224,7 @@ fn a_spark_and_java_that_cannot_serve_the_site_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn running_servers_are_asked_and_their_seed_lists_compared() {
+async fn seed_lists_are_compared() {
     let cluster = cluster(2).await;
     let other = cluster.url(1);
     Report::of(&cluster, &[], &[]).has("seeds", "skip", "not compared");
@@ -254,7 +254,7 @@ async fn running_servers_are_asked_and_their_seed_lists_compared() {
 }
 
 #[test]
-fn what_keeps_a_server_from_working_fails_with_its_evidence() {
+fn blockers_fail_with_evidence() {
     let site = site(1);
     let stranger = format!(
         "spark.jobserver.ha.masters=[\"127.0.0.1:{}\"]",
@@ -284,7 +284,7 @@ fn what_keeps_a_server_from_working_fails_with_its_evidence() {
 
 #[needs(Root)]
 #[test]
-fn a_store_of_another_user_is_reported() {
+fn foreign_store_is_reported() {
     let site = site(1);
     let store = site.data_dir().join("store");
     fs::create_dir_all(&store).unwrap();

@@ -42,7 +42,7 @@ fn doyen(cluster: &Cluster, verb: &str, arguments: &[&str]) -> String {
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_applications_and_sql_share_a_context() {
+async fn jobs_applications_and_sql_share() {
     let job_api = JobApi::without_archive(find_doyen(), &Need::Spark.python()).unwrap();
     let cluster = options().start().await;
     let api = cluster.api(0);
@@ -80,7 +80,7 @@ async fn jobs_applications_and_sql_share_a_context() {
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn livy_runs_a_statement_and_a_batch() {
+async fn livy_statement_and_batch() {
     let folder = tempfile::tempdir().unwrap();
     let builder = options().settings(format!(
         "doyen.livy.local-folders = [{:?}]\n",

@@ -12,7 +12,7 @@ use std::time::Duration;
 const ENGINE_GONE_WITHIN: Duration = Duration::from_millis(5_500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_outlives_all_servers_and_finishes_its_job() {
+async fn driver_outlives_all_servers() {
     let mut cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let config = json!({"seconds": 6});
@@ -62,7 +62,7 @@ async fn a_driver_outlives_all_servers_and_finishes_its_job() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killing_a_driver_leaves_no_engine_process_and_ends_its_context_with_an_error() {
+async fn killed_driver_leaves_no_process() {
     let cluster = cluster(2).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let config = json!({"seconds": 300});
@@ -130,7 +130,7 @@ async fn killing_a_driver_leaves_no_engine_process_and_ends_its_context_with_an_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_job_is_gone_and_its_slot_is_free() {
+async fn killed_job_frees_its_slot() {
     let cluster = cluster_with_one_slot().await;
     let api = cluster.api(0);
     let config = json!({"seconds": 300});
@@ -192,7 +192,7 @@ async fn a_killed_job_is_gone_and_its_slot_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_knows_the_variables_of_the_configuration_and_does_not_show_them() {
+async fn configuration_variables_stay_hidden() {
     // Without it the driver refuses the file, or its server the driver.
     let cluster = Fixture::servers(1)
         .settings("doyen.cluster-name = ${DOYEN_TEST_SECRET}")

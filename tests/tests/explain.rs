@@ -44,7 +44,7 @@ async fn text(browser: &Browser, selector: &str) -> String {
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_is_read_filtered_zoomed_and_followed_to_a_cause_without_a_network() {
+async fn page_works_without_a_network() {
     let folder = tempfile::tempdir().unwrap();
     let picture = picture();
     let file = folder.path().join("page.html");
@@ -181,7 +181,7 @@ async fn causes_are_followed(browser: &Browser) {
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_that_is_not_closed_ends_when_its_test_does() {
+async fn browser_ends_with_its_test() {
     let folder = tempfile::tempdir().unwrap();
     let browser = Browser::start(folder.path()).await.unwrap();
     let pid = browser.pid().expect("chromedriver tells the browser's pid");

@@ -64,7 +64,7 @@ async fn assert_jobs_finished(cluster: &Cluster, index: usize, samples: &[Sample
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killing_the_oldest_with_calls_in_flight_fails_none_and_loses_nothing() {
+async fn killed_oldest_fails_no_request() {
     let mut cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let config = json!({"seconds": 12});
@@ -103,7 +103,7 @@ async fn killing_the_oldest_with_calls_in_flight_fails_none_and_loses_nothing() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_graceful_stop_of_the_holder_grants_the_office_and_exits_0() {
+async fn graceful_stop_hands_over() {
     let mut cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let victim = cluster.holder().await.unwrap();
@@ -131,7 +131,7 @@ async fn a_graceful_stop_of_the_holder_grants_the_office_and_exits_0() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopped_holder_continues_fenced_and_serves_on_as_an_ordinary_member() {
+async fn paused_holder_resumes_as_member() {
     let mut cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let victim = cluster.holder().await.unwrap();
@@ -168,7 +168,7 @@ async fn a_stopped_holder_continues_fenced_and_serves_on_as_an_ordinary_member()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_servers_the_survivor_serves_whatever_happens_to_the_other() {
+async fn one_of_two_servers_survives() {
     for fault in [Fault::Kill, Fault::Stop, Fault::Terminate] {
         let mut cluster = cluster(2).await;
         prepare_process_context(&cluster.api(0)).await.unwrap();

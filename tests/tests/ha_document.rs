@@ -229,7 +229,7 @@ fn config(network: &Network, index: usize, places: &[(&str, String)]) -> String 
 
 #[needs(Heavy, Spark, Hosts, HaProxy, Monit)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callers_of_the_documents_site_notice_nothing_whatever_breaks() {
+async fn no_fault_reaches_clients() {
     let network = Network::create(7).unwrap();
     let begun = Instant::now();
     let now = |what: &str| eprintln!("{:5.1} s: {what}", begun.elapsed().as_secs_f64());

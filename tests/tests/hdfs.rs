@@ -18,7 +18,7 @@ use support::{servers, store};
 
 #[needs(Java)]
 #[tokio::test]
-async fn it_keeps_what_a_store_of_binaries_promises() {
+async fn passes_the_conformance_suite() {
     let servers = servers(2, false).await;
     check_binaries(|| Arc::new(store(&servers, "/promises"))).await;
 }

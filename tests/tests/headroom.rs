@@ -103,18 +103,18 @@ async fn results_outgrow_zookeeper(jobs: usize, budget_mib: u64, heap_mib: Optio
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn results_beyond_the_budget_move_to_the_binary_store() {
+async fn results_move_beyond_the_budget() {
     results_outgrow_zookeeper(80, 1, None).await;
 }
 
 #[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn zookeeper_survives_more_results_than_its_heap_holds() {
+async fn results_exceed_zookeepers_heap() {
     results_outgrow_zookeeper(3_000, 16, Some(80)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_store_refuses_new_work_until_its_history_expires() {
+async fn full_store_refuses_until_expiry() {
     let mut cluster = cluster_with(1, &format!("{SLOTS}doyen.store-budget = 256k")).await;
     let api = cluster.api(0);
     prepare(&api).await;
@@ -165,7 +165,7 @@ async fn a_full_store_refuses_new_work_until_its_history_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_says_why_its_result_is_not_stored_and_finishes_once_it_is() {
+async fn unstored_result_is_explained() {
     let cluster = cluster_with(1, "").await;
     let api = cluster.api(0);
     prepare(&api).await;
@@ -207,7 +207,7 @@ async fn a_job_says_why_its_result_is_not_stored_and_finishes_once_it_is() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_snapshot_in_postgresql_is_reported_with_its_process() {
+async fn old_postgresql_snapshot_is_reported() {
     let store = Postgres::start().await.unwrap();
     let url = store.url(store.port);
     let (dump, socket) = tokio_postgres::connect(&url, tokio_postgres::NoTls)

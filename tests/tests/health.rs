@@ -140,7 +140,7 @@ fn each_cause_is_in_the_manual() {
 
 #[needs(Promtool)]
 #[test]
-fn each_cause_fires_its_alert_and_no_other() {
+fn each_cause_fires_one_alert() {
     let case = |&cause: &Cause| {
         let seconds = match cause {
             Cause::BinaryStoreUnavailable => 120,
@@ -200,7 +200,7 @@ async fn unavailable_stores_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drain_of_the_last_server_is_named() {
+async fn last_drained_server_is_named() {
     let cluster = cluster(1).await;
     let drain = format!("drain {}", cluster.server(0).address());
     cluster.doyen_at(0, &drain).run().ok();
@@ -210,7 +210,7 @@ async fn a_drain_of_the_last_server_is_named() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_only_reads_is_named() {
+async fn read_only_store_is_named() {
     let postgres = Postgres::start().await.unwrap();
     let builder = Fixture::servers(1).postgres(&postgres.url(postgres.port));
     let cluster = builder.start().await;

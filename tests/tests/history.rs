@@ -42,7 +42,7 @@ fn judge(simulator: &Path, lines: &[Value]) -> (Option<i32>, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_history_across_a_server_kill_passes_and_a_falsified_one_fails() {
+async fn real_passes_and_falsified_fails() {
     let simulator = built("doyen-sim");
     let mut cluster = cluster_with(1, "spark.jobserver.max-jobs-per-context = 500").await;
     let address = cluster.server(0).http_address();

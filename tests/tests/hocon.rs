@@ -98,7 +98,7 @@ fn verdict(ours: &Answer, theirs: &Answer, has_substitutions: bool) -> Option<&'
 
 #[needs(Jdk)]
 #[test]
-fn generated_documents_and_slips_in_them_mean_the_same() {
+fn generated_documents_agree() {
     let seeds = std::env::var("DOYEN_HOCON_SEEDS").unwrap_or_else(|_| "0..6000".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
@@ -135,7 +135,7 @@ fn generated_documents_and_slips_in_them_mean_the_same() {
 
 /// Where the library loses data, Doyen follows the specification.
 #[test]
-fn every_append_to_an_inherited_object_is_kept() {
+fn inherited_appends_are_kept() {
     let ours = parse_untrusted("b {}\na = ${b}\na.list += 1\na.list += 2").unwrap();
     assert_eq!(ours["a"]["list"], serde_json::json!([1, 2]));
 }
@@ -192,7 +192,7 @@ fn includes(folder: &Path) -> Vec<String> {
 
 #[needs(Jdk)]
 #[test]
-fn every_form_of_include_finds_the_same_files() {
+fn includes_find_the_same_files() {
     let folder = tempfile::tempdir().unwrap();
     let texts = includes(folder.path());
     let write = |(index, text)| {

@@ -47,7 +47,7 @@ fn job_id(reply: &Reply) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_with_a_key_runs_once_whichever_server_is_asked() {
+async fn keyed_job_runs_once() {
     let cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let first = cluster
@@ -81,7 +81,7 @@ async fn a_job_with_a_key_runs_once_whichever_server_is_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_key_sent_to_all_servers_at_once_makes_one_job() {
+async fn concurrent_submissions_make_one_job() {
     let cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let apis = [cluster.api(0), cluster.api(1), cluster.api(2)];
@@ -98,8 +98,9 @@ async fn the_same_key_sent_to_all_servers_at_once_makes_one_job() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+/// A refusal frees the key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_with_a_key_is_created_once_and_a_refusal_frees_the_key() {
+async fn keyed_context_is_created_once() {
     let cluster = cluster(3).await;
     for index in 0..3 {
         let created = cluster
@@ -141,7 +142,7 @@ async fn a_context_with_a_key_is_created_once_and_a_refusal_frees_the_key() {
 
 /// The key protects both steps: the context's creation, and the job.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_keyed_job_without_a_context_at_all_servers_at_once_is_one_job_in_one_context() {
+async fn concurrent_adhoc_jobs_share_one_context() {
     let cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let keys = ["a-1", "a-2", "a-3", "a-4"];
@@ -201,7 +202,7 @@ async fn the_same_keyed_job_without_a_context_at_all_servers_at_once_is_one_job_
 
 /// A job that is refused frees its key, and its context that of its creation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_keyed_job_without_a_context_that_is_refused_may_be_sent_again() {
+async fn refused_adhoc_job_can_be_resent() {
     let cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let bad = b"no program".to_vec();

@@ -58,7 +58,7 @@ async fn drivers_are_spread_packed_or_local() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_does_not_launch_is_replaced() {
+async fn failed_launcher_is_replaced() {
     let mut cluster = cluster(2).await;
     let holder = cluster.holder().await.unwrap();
     let api = cluster.api(holder);
@@ -82,7 +82,7 @@ async fn a_server_that_does_not_launch_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn configured_contexts_start_once_and_again_after_a_reset() {
+async fn configured_contexts_start_after_reset() {
     let mut cluster = cluster_with(
         3,
         "spark.contexts.shared { doyen.engine = process, colour = green }",
@@ -133,7 +133,7 @@ async fn configured_contexts_start_once_and_again_after_a_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn time_limits_end_a_context_only_after_its_job() {
+async fn time_limits_wait_for_jobs() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     api.upload_executable("long", executable("long_job").unwrap())

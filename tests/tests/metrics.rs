@@ -95,7 +95,7 @@ fn check_against_the_shipped_files(scrape: &str) {
 
 #[needs(Promtool)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scrape_shows_jobs_and_restarts_and_has_all_that_the_shipped_files_name() {
+async fn scrape_has_every_shipped_metric() {
     let limits = "spark.jobserver.max-jobs-per-context = 1\ndoyen.max-queued-jobs-per-context = 4";
     let quota = "doyen.quotas.default.jobs = 4, doyen.access.protect-metrics = off";
 
@@ -165,7 +165,7 @@ async fn a_scrape_shows_a_take_over() {
 }
 
 #[tokio::test]
-async fn a_server_without_its_store_can_be_scraped() {
+async fn scrape_without_the_store() {
     let port = ports::free(1).unwrap()[0];
     let builder = Fixture::servers(1).zookeeper(&format!("127.0.0.1:{port}"));
     let mut cluster = builder.prepare();
@@ -187,7 +187,7 @@ async fn a_server_without_its_store_can_be_scraped() {
 
 #[needs(Promtool)]
 #[test]
-fn the_rules_fire_and_each_is_in_the_manual() {
+fn rules_fire_and_are_documented() {
     promtool(&["check", "rules", RULES], Stdio::null());
     promtool(
         &["test", "rules", "tests/prometheus/alerts.yml"],
@@ -209,7 +209,7 @@ fn the_rules_fire_and_each_is_in_the_manual() {
 
 #[needs(Promtool)]
 #[test]
-fn the_queries_of_the_dashboard_are_valid() {
+fn dashboard_queries_are_valid() {
     let dashboard: Value = serde_json::from_str(&read(DASHBOARD)).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());

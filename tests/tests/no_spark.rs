@@ -50,7 +50,7 @@ async fn java_is_missing(path: &str, java_home: &str, place: &str) {
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_java_in_path_the_answer_says_to_install_it() {
+async fn java_missing_from_path() {
     let empty = tempfile::tempdir().unwrap();
     let path = empty.path().to_str().unwrap();
     java_is_missing(path, "", "no `java` is in PATH").await;
@@ -58,14 +58,14 @@ async fn without_java_in_path_the_answer_says_to_install_it() {
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_java_home_without_java_is_named() {
+async fn java_home_without_java() {
     let empty = tempfile::tempdir().unwrap();
     let home = empty.path().to_str().unwrap();
     java_is_missing(home, home, &format!("JAVA_HOME is {home}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_pyspark_the_answer_says_how_to_install_it_for_this_python() {
+async fn pyspark_is_missing() {
     let folder = tempfile::tempdir().unwrap();
     let mut venv = Command::new("python3");
     venv.args(["-m", "venv", "--without-pip"])
@@ -79,7 +79,7 @@ async fn without_pyspark_the_answer_says_how_to_install_it_for_this_python() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_python_the_answer_names_the_path_and_what_to_install() {
+async fn python_is_missing() {
     let cluster = server(Path::new("/no/such/python"), &[]).await;
     let parts = [
         "/no/such/python",

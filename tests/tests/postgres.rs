@@ -117,9 +117,10 @@ async fn it_passes_the_conformance_suite() {
     check_faults(|| Arc::new(store(&server, port, bound)), proxy.disturb()).await;
 }
 
+/// They are answered again after its death.
 #[needs(Postgres)]
 #[tokio::test]
-async fn calls_are_bounded_while_it_hangs_and_answered_after_its_death() {
+async fn operations_time_out_while_it_hangs() {
     let mut server = server().await;
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into()).await;
     let proxy = proxy.unwrap();
@@ -150,7 +151,7 @@ async fn calls_are_bounded_while_it_hangs_and_answered_after_its_death() {
 /// The clock of its host was a day ahead for a moment, under an older release.
 #[needs(Postgres)]
 #[tokio::test]
-async fn its_time_goes_on_after_a_leap_also_in_a_database_of_an_older_release() {
+async fn store_time_survives_a_leap() {
     let server = server().await;
     let commit = async |id: &str| {
         let store = store(&server, server.port, SOON);

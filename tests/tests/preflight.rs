@@ -41,8 +41,9 @@ async fn assert_all_refuse(site: &Cluster, words: &str, exit_code: i32) {
     assert!(!site.data_dir().exists() && !site.path().join("late").exists());
 }
 
+/// A start exits with 1 if the cause may pass.
 #[tokio::test]
-async fn what_stops_a_start_fails_both_checks_and_exits_with_1_if_it_may_pass() {
+async fn checks_agree_with_the_start() {
     for (settings, words, exit_code) in [
         (
             "doyen.access.audit-log = @/late/audit.log",
@@ -83,7 +84,7 @@ async fn what_stops_a_start_fails_both_checks_and_exits_with_1_if_it_may_pass() 
 }
 
 #[tokio::test]
-async fn only_a_host_needs_the_files_of_a_postgresql_url() {
+async fn only_hosts_need_url_files() {
     let with = |query: &str| {
         let url = format!("postgres://127.0.0.1:1/doyen?{query}");
         site(&format!(
@@ -104,13 +105,13 @@ async fn only_a_host_needs_the_files_of_a_postgresql_url() {
 }
 
 #[tokio::test]
-async fn an_invalid_text_exits_with_2_although_a_file_is_missing_too() {
+async fn invalid_text_wins_over_missing_file() {
     let site = site("doyen.cluster-mode.programs-dir = @/late\nspark.jobserver.port = many");
     assert_eq!(doyen(&site, "server").await.0, Some(2));
 }
 
 #[tokio::test]
-async fn folders_that_a_server_creates_pass_the_check() {
+async fn creatable_folders_pass() {
     let mut site = site("doyen { access.audit-log = @/data/log, binaries-dir = @/data/shared }");
     let (code, said) = doyen(&site, "config check").await;
     assert!(code == Some(0) && !site.data_dir().exists(), "{said}");
@@ -120,7 +121,7 @@ async fn folders_that_a_server_creates_pass_the_check() {
 
 #[needs(Root)]
 #[tokio::test]
-async fn the_jobs_account_must_be_able_to_enter_the_data_directory() {
+async fn engine_user_must_enter_data_directory() {
     let site = site("doyen.engine-user = nobody");
     fs::set_permissions(site.path(), Permissions::from_mode(0o700)).unwrap();
     assert_all_refuse(&site, "nobody cannot enter", 2).await;

@@ -42,7 +42,7 @@ async fn until_reaped(pid: u32) {
 // Only root may read the I/O counters of a server, which is not dumpable.
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_and_contexts_end_without_a_scan_and_orphans_are_still_killed() {
+async fn orphans_die_without_a_scan() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     for (name, body) in JOBS {

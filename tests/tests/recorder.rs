@@ -217,7 +217,7 @@ fn update_golden(cluster: &Cluster, holder: usize, successor: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recorded_failover_replays_to_the_logged_decisions_and_holds_no_secret() {
+async fn failover_replays_without_secrets() {
     let mut cluster = cluster_with(3, "doyen.recorder.enabled = true").await;
     let (holder, successor) = fail_over(&mut cluster).await;
     for index in 0..3 {
@@ -254,7 +254,7 @@ async fn a_recorded_failover_replays_to_the_logged_decisions_and_holds_no_secret
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recording_that_cannot_be_written_is_logged_and_the_server_serves() {
+async fn unwritable_recording_is_harmless() {
     let cluster = Fixture::servers(1)
         .settings("doyen.recorder { enabled = true, dir = /dev/null/recordings }")
         .start()

@@ -92,8 +92,9 @@ fn assert_has(text: &Value, part: &str) {
     );
 }
 
+/// Running jobs start again, queued ones pass on, and finished ones stay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn running_jobs_start_again_queued_ones_pass_on_and_finished_ones_stay() {
+async fn jobs_restart_by_their_status() {
     let extra = "spark.driver.supervise = true\n\
                  spark.jobserver.max-jobs-per-context = 2\ndoyen.max-queued-jobs-per-context = 4";
     let cluster = cluster_with(2, extra).await;
@@ -132,7 +133,7 @@ async fn running_jobs_start_again_queued_ones_pass_on_and_finished_ones_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_keeper_ends_the_jobs_of_a_paused_driver_before_they_start_again() {
+async fn keeper_ends_paused_drivers_jobs() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let policy = [
@@ -160,7 +161,7 @@ async fn the_keeper_ends_the_jobs_of_a_paused_driver_before_they_start_again() {
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_awaits_the_kill_of_a_driver_that_is_paused_with_its_keeper() {
+async fn paused_keeper_delays_the_restart() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let policy = [
@@ -184,8 +185,9 @@ async fn a_restart_awaits_the_kill_of_a_driver_that_is_paused_with_its_keeper() 
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+/// It reports its end only after the jobs of a paused keeper are gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_reports_its_end_only_after_the_jobs_of_a_paused_keeper_are_gone() {
+async fn driver_end_awaits_its_jobs() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     create(&api, &[("doyen.restart.policy", "on-failure")]).await;
@@ -210,7 +212,7 @@ async fn a_driver_reports_its_end_only_after_the_jobs_of_a_paused_keeper_are_gon
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_engine_and_a_terminated_driver_restart_until_a_deletion_ends_the_back_off() {
+async fn deletion_ends_the_back_off() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let policy = [
@@ -247,8 +249,9 @@ async fn a_dead_engine_and_a_terminated_driver_restart_until_a_deletion_ends_the
     stop_clean(cluster, &[]).await;
 }
 
+/// The job never runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_submission_to_a_silent_driver_is_refused_and_its_job_never_runs() {
+async fn silent_driver_refuses_submission() {
     let cluster = cluster(2).await;
     let api = cluster.api(0);
     create(&api, &[("doyen.restart.policy", "on-failure")]).await;
@@ -284,7 +287,7 @@ async fn a_submission_to_a_silent_driver_is_refused_and_its_job_never_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_always_restarts_a_context_that_a_failed_job_has_stopped() {
+async fn only_always_restarts_stopped_context() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     for (policy, state, attempt) in [("on-failure", "KILLED", 1), ("always", "RUNNING", 2)] {
@@ -309,7 +312,7 @@ async fn only_always_restarts_a_context_that_a_failed_job_has_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_that_fails_at_every_start_ends_with_the_cause() {
+async fn crash_loop_ends_with_cause() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     // A first start that fails is answered, and not repeated.
@@ -345,7 +348,7 @@ async fn a_context_that_fails_at_every_start_ends_with_the_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forced_deletion_frees_the_name_of_a_context_that_does_not_respond() {
+async fn forced_deletion_frees_the_name() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     create(&api, &[]).await;
@@ -364,7 +367,7 @@ async fn a_forced_deletion_frees_the_name_of_a_context_that_does_not_respond() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_invalid_setting_is_refused_with_what_it_may_be() {
+async fn invalid_setting_is_explained() {
     let cluster = cluster(1).await;
     for (name, value, expected) in [
         ("doyen.restart.policy", "yes", "never, on-failure or always"),

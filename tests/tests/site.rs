@@ -31,9 +31,10 @@ async fn site(servers: usize, extra: &str, with_hdfs: bool) -> Site {
         .unwrap()
 }
 
+/// No job runs twice, no request fails, and all servers come back.
 #[needs(Java, Hosts, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_breaks_no_job_is_lost_or_doubled_no_call_fails_and_all_come_back() {
+async fn no_fault_loses_a_job() {
     let mut site = site(3, "", true).await;
     let proxy = site.proxy().await.unwrap();
     let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY);
@@ -76,7 +77,7 @@ async fn whatever_breaks_no_job_is_lost_or_doubled_no_call_fails_and_all_come_ba
 
 #[needs(Java, Hosts, HaProxy, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_off_driver_catches_up_without_refusals() {
+async fn partitioned_driver_catches_up() {
     let mut site = site(3, "", true).await;
     let proxy = site.proxy().await.unwrap();
     let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY);
@@ -105,9 +106,10 @@ async fn a_cut_off_driver_catches_up_without_refusals() {
     }
 }
 
+/// One stays, and the other returns when the partition heals.
 #[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_servers_that_are_cut_apart_one_stays_and_the_other_comes_back_after_the_heal() {
+async fn partition_of_two_servers() {
     let mut site = site(2, "", false).await;
     let oldest = site.cluster.holder().await.unwrap();
     let younger = 1 - oldest;
@@ -148,7 +150,7 @@ async fn of_two_servers_that_are_cut_apart_one_stays_and_the_other_comes_back_af
 
 #[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_ends_with_the_host_of_its_driver_and_its_name_is_free() {
+async fn context_ends_with_its_host() {
     let mut site = site(3, LOST_SOON, false).await;
     let api = site.cluster.api(0);
     prepare_process_context(&api).await.unwrap();

@@ -35,7 +35,7 @@ async fn prepare(api: &Api) {
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_word_count_runs_through_each_server_and_a_long_job_outlives_the_oldest() {
+async fn jobs_outlive_the_oldest_server() {
     let mut cluster = cluster(3).await;
     prepare(&cluster.api(0)).await;
     let class = "example_jobs.word_count.WordCountSparkSessionJob";
@@ -134,7 +134,7 @@ class Exits(Base):
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_jobs_are_told_the_context_serves_on_and_spark_ends_with_its_driver() {
+async fn bad_jobs_spare_the_context() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let jar = wheel::zip(&[("greeting.txt".into(), b"hello from a JAR".to_vec())]).unwrap();

@@ -79,17 +79,17 @@ async fn survive(fault: Fault) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_killed_under_load_is_replaced_and_loses_nothing() {
+async fn killed_under_load_loses_nothing() {
     survive(Fault::Kill).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_stopped_under_load_is_replaced_and_loses_nothing() {
+async fn stopped_under_load_loses_nothing() {
     survive(Fault::Stop).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_there_after_everything_was_killed_at_once() {
+async fn acknowledged_writes_survive_total_kill() {
     let mut cluster = cluster(2).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let result = cluster

@@ -58,9 +58,10 @@ async fn partition(site: &mut Site, losers: &[usize], winners: &[usize]) {
     site.cluster.wait_up(&all).await.unwrap();
 }
 
+/// It keeps the lower address, and downs the oldest.
 #[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_servers_keep_majority_keeps_the_lower_address_and_downs_the_oldest() {
+async fn keep_majority_with_two_servers() {
     let mut site = site(2, "active-strategy = keep-majority").await;
     site.cluster.stop(0).await.unwrap();
     site.cluster.start_server(0).unwrap();
@@ -74,7 +75,7 @@ async fn of_two_servers_keep_majority_keeps_the_lower_address_and_downs_the_olde
 
 #[needs(Heavy, Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_servers_with_a_quorum_down_the_oldest_and_its_neighbour() {
+async fn static_quorum_downs_the_oldest() {
     let resolver = "active-strategy = static-quorum, static-quorum.quorum-size = 3";
     let mut site = site(5, resolver).await;
     assert_eq!(
@@ -98,7 +99,7 @@ async fn default_site(count: usize) -> (Site, Vec<usize>) {
 
 #[needs(Heavy, Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_servers_survive_an_isolated_one_and_the_death_of_the_oldest() {
+async fn isolation_then_death_of_oldest() {
     let (mut site, servers) = default_site(5).await;
     cut(&mut site, &servers[4..], &servers[..4]);
     // The death restarts `stable-after` for all but the isolated server.
@@ -109,7 +110,7 @@ async fn three_servers_survive_an_isolated_one_and_the_death_of_the_oldest() {
 
 #[needs(Heavy, Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_oldest_of_two_survives_a_stall_just_before_the_decision() {
+async fn oldest_survives_stall_before_decision() {
     let (mut site, servers) = default_site(2).await;
     cut(&mut site, &servers[1..], &servers[..1]);
     sleep(Duration::from_secs(22)).await;

@@ -58,7 +58,7 @@ fn flat(value: &Value) -> Value {
 }
 
 #[test]
-fn a_spark_key_and_a_longer_one_are_both_kept() {
+fn prefix_keys_are_both_kept() {
     let both = json!({"spark.a": 1, "spark.a.b": 2});
     for (block, expected) in [
         ("{ spark.a = 1, spark.a.b = 2 }", &both),
@@ -130,7 +130,7 @@ const MISTAKES: &str = r#"
     spark.contexts.c { db = a, db.url = b }              | 0 | spark.contexts.c.db: HOCON drops it"#;
 
 #[test]
-fn mistakes_in_the_context_settings_of_the_file_are_reported_with_their_place() {
+fn mistakes_are_reported_with_place() {
     for line in MISTAKES.trim().lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let text = cells[0];
@@ -155,7 +155,7 @@ fn mistakes_in_the_context_settings_of_the_file_are_reported_with_their_place() 
 }
 
 #[test]
-fn a_named_file_is_read_in_utf_16_or_its_bad_line_is_named() {
+fn named_file_in_utf_16() {
     let secret = "\r\nwhsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=\r\n";
     let text = "doyen.callbacks.secret-file = \"@/secret\"";
     let marked = format!("\u{feff}{secret}");
@@ -190,7 +190,7 @@ async fn settings(api: &Api, context: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_keeps_sparks_keys_and_is_warned_of_its_mistakes() {
+async fn request_keeps_keys_and_warns() {
     let cluster = cluster_with(1, "doyen.engine = process").await;
     let api = cluster.api(0);
     let body = "spark.context-settings {\n spark.a = 1, spark.a.b = 2\n db = x, db.url = y }";
@@ -240,7 +240,7 @@ async fn a_request_keeps_sparks_keys_and_is_warned_of_its_mistakes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_that_cannot_run_is_refused_with_the_cause() {
+async fn unrunnable_upload_is_refused() {
     let cluster = cluster_with(1, "doyen.engine = process").await;
     let api = cluster.api(0);
     let script = utf16("\u{feff}#!/bin/sh\n");

@@ -54,7 +54,7 @@ fn check(folder: &Path, settings: &str) -> (Option<i32>, String) {
 }
 
 #[tokio::test]
-async fn https_speaks_both_versions_and_takes_a_new_certificate() {
+async fn both_versions_and_certificate_reload() {
     let folder = tempfile::tempdir().unwrap();
     let [old, new] = ["old", "new"].map(|name| Authority::new(folder.path(), name).unwrap());
     let issued = old.issue("server").unwrap();
@@ -105,7 +105,7 @@ async fn https_speaks_both_versions_and_takes_a_new_certificate() {
 }
 
 #[tokio::test]
-async fn a_required_client_certificate_must_be_valid() {
+async fn client_certificate_must_be_valid() {
     let folder = tempfile::tempdir().unwrap();
     let [ours, other] = ["ours", "other"].map(|name| Authority::new(folder.path(), name).unwrap());
     let cluster = start(format!(
@@ -127,7 +127,7 @@ async fn a_required_client_certificate_must_be_valid() {
 }
 
 #[test]
-fn unusable_certificates_are_refused_with_the_remedy() {
+fn unusable_certificates_are_explained() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new(folder.path(), "ca").unwrap();
     let mut mismatched = authority.issue("one").unwrap();
@@ -160,7 +160,7 @@ fn unusable_certificates_are_refused_with_the_remedy() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_jks_keystore_works_after_the_conversion_that_its_error_names() {
+async fn jks_works_after_conversion() {
     const PASSWORD: &str = "not-to-be-shown";
     let folder = tempfile::tempdir().unwrap();
     let keytool = |line: &str| {
@@ -231,7 +231,7 @@ async fn until_logged(cluster: &Cluster, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_running_cluster_turns_mutual_tls_on_one_server_at_a_time() {
+async fn rolling_switch_to_mutual_tls() {
     let folder = tempfile::tempdir().unwrap();
     let [ours, other] = ["ours", "other"].map(|name| Authority::new(folder.path(), name).unwrap());
     let issued = ours.issue("member").unwrap();

@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::net::Ipv4Addr;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_shows_what_every_server_knows_and_leave_makes_one_leave() {
+async fn members_and_leave() {
     let mut cluster = cluster(3).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     let holder = cluster.holder().await.unwrap();
@@ -41,14 +41,14 @@ async fn members_shows_what_every_server_knows_and_leave_makes_one_leave() {
 }
 
 #[test]
-fn a_server_that_is_not_there_is_named() {
+fn unreachable_server_is_named() {
     let port = ports::free(1).unwrap()[0];
     let asked = cli::doyen(&format!("members --url http://127.0.0.1:{port}")).run();
     asked.fails(1, &port.to_string());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_signal_ends_a_leaving_server_at_once_with_1() {
+async fn second_signal_exits_1() {
     let mut cluster = cluster(2).await;
     cluster.fault(0, Fault::Terminate).unwrap();
     wait::until("it leaves", SOON, async || {
@@ -68,7 +68,7 @@ async fn a_second_signal_ends_a_leaving_server_at_once_with_1() {
 }
 
 #[tokio::test]
-async fn without_a_file_one_server_serves_from_the_users_data_folder() {
+async fn server_runs_without_a_file() {
     let home = tempfile::tempdir().unwrap();
     let free = ports::free(2).unwrap();
     let mut command = cli::doyen("server");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn configuration_files_share_masters_and_data_and_differ_in_ports() {
+fn servers_share_seeds_and_data() {
     let mut options = Options::new(Path::new("/bin/false"), 3);
     options.python = Some(PathBuf::from("/venv/bin/python"));
     options.extra = "custom-downing.stable-after = 12s".to_owned();
@@ -32,7 +32,7 @@ fn configuration_files_share_masters_and_data_and_differ_in_ports() {
 }
 
 #[tokio::test]
-async fn a_program_that_ends_at_once_is_told_without_waiting() {
+async fn early_exit_is_reported_at_once() {
     let options = Options::new(Path::new("/bin/false"), 1);
     let error = Cluster::start(options).await.unwrap_err();
     assert!(

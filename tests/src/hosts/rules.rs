@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_way_is_a_rule_where_it_can_be_one() {
+    fn rule_for_each_way() {
         let [a, b] = [1, 2].map(|index| Ipv4Addr::new(198, 18, 1, index));
         let mut ways = Ways::default();
         assert!(!ways.at_switch("t").contains("saddr"));

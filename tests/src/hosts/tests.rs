@@ -91,7 +91,7 @@ fn ask(from: &Host, to: &Host) -> String {
 
 #[needs(Hosts)]
 #[tokio::test]
-async fn hosts_reach_each_other_unless_a_way_is_cut_or_refused() {
+async fn cut_and_refused_ways_block() {
     let mut network = Network::create(3).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let [a, b, c] = [0, 1, 2].map(|index| network.host(index).clone());
@@ -155,7 +155,7 @@ async fn a_lossy_way_loses_some() {
 
 #[needs(Hosts)]
 #[tokio::test]
-async fn what_goes_over_a_slow_cable_is_late_until_it_is_healed() {
+async fn slow_link_delays_until_healed() {
     let mut network = Network::create(2).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let [a, b] = [0, 1].map(|index| network.host(index).clone());
@@ -184,7 +184,7 @@ async fn what_goes_over_a_slow_cable_is_late_until_it_is_healed() {
 
 #[needs(Hosts)]
 #[test]
-fn hosts_have_names_and_ids_of_their_own_and_nothing_is_left_of_them() {
+fn own_identities_and_no_leftovers() {
     let network = Network::create(2).unwrap();
     let [a, b] = [0, 1].map(|index| network.host(index).clone());
     let id = |host: &Host| run(host.command(Path::new("cat")).arg("/etc/machine-id")).unwrap();

@@ -151,7 +151,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn picks_are_recent_and_older_but_never_too_old() {
+    fn picks_are_never_too_old() {
         let items: Vec<usize> = (0..100).collect();
         let picks = |first: usize| -> BTreeSet<usize> {
             let turns = (first..1_000).step_by(2);

@@ -108,8 +108,9 @@ mod tests {
         }
     }
 
+    /// Only successes that were sent after the fault count.
     #[test]
-    fn the_gap_counts_only_successes_sent_after_the_fault_and_the_worst_server() {
+    fn gap_at_the_worst_server() {
         let base = Instant::now();
         let fault = base + Duration::from_millis(100);
         let samples = [
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_the_longest_time_without_a_success_at_the_worst_server() {
+    fn longest_silence_at_any_server() {
         let base = Instant::now();
         let at = |ms| base + Duration::from_millis(ms);
         let answer = |server, done, failure: Option<&str>| Sample {

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_promise_that_nothing_is_stored_is_a_refusal() {
+    fn refusal_promises_that_nothing_is_stored() {
         for (status, body, expected) in [
             (
                 202,
@@ -207,8 +207,9 @@ mod tests {
         );
     }
 
+    /// It is a refusal, unless a proxy may have tried before.
     #[test]
-    fn overloaded_is_a_refusal_unless_a_proxy_may_have_tried_before() {
+    fn overloaded_behind_a_proxy() {
         let mut reply = reply(503, &error("too much"));
         assert_eq!(outcome(&Ok(reply.clone()), direct_outcome)["is"], "unknown");
         reply
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_tells_nothing() {
+    fn stale_read_proves_nothing() {
         for (status, body, expected) in [
             (200, r#"{"status":"RUNNING"}"#.to_owned(), "found"),
             (404, error("No such job ID a"), "not-found"),

@@ -329,8 +329,9 @@ async fn sample(
 mod tests {
     use super::*;
 
+    /// Only a wait, or the restart's own refusal.
     #[test]
-    fn a_restart_excuses_only_a_wait_or_its_own_refusal() {
+    fn what_a_restart_excuses() {
         let now = Instant::now();
         let restart = now..now + Duration::from_secs(1);
         let refusal = "got 503 context orders is restarting";

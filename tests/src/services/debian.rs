@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_installed_is_used_as_it_is() {
+    fn installed_tool_is_reused() {
         let tool = tool("dash", "sh", &mut |_| ()).unwrap();
         assert_eq!(tool.environment(), None);
         assert!(
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_plan_of_apt_names_what_lacks() {
+    fn apt_plan_names_missing_packages() {
         let plan = "NOTE: This is only a simulation!\n\
                     Inst liblua5.3-0 (5.3.6-2 Debian:12.15/oldstable [amd64])\n\
                     Inst haproxy (2.6.12-1 Debian:12.15/oldstable [amd64])\n\

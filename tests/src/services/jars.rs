@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_bytes_are_refused_with_both_hashes() {
+    fn wrong_checksum_is_refused() {
         let jar = Jar {
             path: "a/b.jar",
             sha256: "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad",

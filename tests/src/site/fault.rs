@@ -365,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_lives_at_one_address_are_two_holders() {
+    fn two_incarnations_are_two_holders() {
         let taken = |epoch: u64, member: &str| {
             let line = format!(
                 r#"{{"timestamp":"1970-01-01T00:00:01Z","event":"office-taken","epoch":{epoch},"member":"{member}"}}"#

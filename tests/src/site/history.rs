@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_holder_writes_contexts_and_epochs_rise() {
+    fn single_writer_and_rising_epochs() {
         let a = "a:1#000000000000000a";
         let b = "a:1#000000000000000b";
         let context = |by| write("context/=1", by, "{}");

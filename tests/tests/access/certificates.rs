@@ -6,7 +6,7 @@ use reqwest::{Certificate, Client, Identity};
 use std::fs;
 
 #[tokio::test]
-async fn a_verified_certificate_logs_in_its_common_name() {
+async fn common_name_logs_in() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new(folder.path(), "ca").unwrap();
     let tokens = TokenFile::new();

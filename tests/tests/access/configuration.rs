@@ -19,7 +19,7 @@ fn check(settings: &str) -> (Option<i32>, Value, String) {
 }
 
 #[test]
-fn settings_that_would_weaken_a_sign_on_are_errors() {
+fn weak_sign_on_settings_fail() {
     let (code, _, printed) = check(
         r#"doyen.console-url = "http://localhost"
         doyen.access.signing-keys.max-age = 1s
@@ -42,7 +42,7 @@ fn settings_that_would_weaken_a_sign_on_are_errors() {
 }
 
 #[test]
-fn a_request_for_protection_that_cannot_be_met_is_an_error() {
+fn impossible_protection_is_an_error() {
     let ini = tempfile::NamedTempFile::new().unwrap();
     fs::write(
         &ini,
@@ -148,7 +148,7 @@ fn no_secret_is_printed() {
 }
 
 #[test]
-fn an_open_server_beyond_loopback_is_reported() {
+fn open_server_is_reported() {
     let bind = "spark.jobserver.bind-address = \"192.0.2.1\"\n";
     let tokens = TokenFile::new();
     let notes = |settings: &str| {
@@ -166,7 +166,7 @@ fn an_open_server_beyond_loopback_is_reported() {
 }
 
 #[tokio::test]
-async fn an_open_server_warns_at_start_and_in_readyz() {
+async fn open_server_warns_at_start() {
     // The short form of 127.0.0.1: the test stays on loopback, and the server takes it for a host name.
     let bind = "spark.jobserver.bind-address = \"127.1\"\n";
     let tokens = TokenFile::new();
@@ -180,7 +180,7 @@ async fn an_open_server_warns_at_start_and_in_readyz() {
 }
 
 #[tokio::test]
-async fn a_proxy_on_the_host_of_a_loopback_server_may_pass_on_a_listed_name() {
+async fn proxy_may_forward_allowed_host() {
     let server = start_server("doyen.host-names = [\"jobs.example\"]").await;
     for (host, expected) in [
         ("Jobs.example:443", 200),

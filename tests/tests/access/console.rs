@@ -22,7 +22,7 @@ pub(super) async fn start_private_job(api: &Api) -> String {
 }
 
 #[tokio::test]
-async fn every_page_checks_the_login_the_permission_and_the_owner() {
+async fn every_page_checks_access() {
     let server = start_with_tokens("").await;
     let alice = server.user("alice", &["*"]);
     let job = start_private_job(&alice).await;
@@ -93,7 +93,7 @@ async fn every_page_checks_the_login_the_permission_and_the_owner() {
 
 #[needs(Browser)]
 #[tokio::test]
-async fn a_browser_logs_in_with_a_token_and_its_actions_are_audited() {
+async fn token_login_is_audited() {
     let server = start_with_tokens("").await;
     let token = server.tokens().add("<b>alice", &["*"]);
     let alice = server.bearer(&token);
@@ -124,7 +124,7 @@ async fn refusal_of_job(api: &Api) -> String {
 }
 
 #[tokio::test]
-async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
+async fn end_cause_needs_the_permission() {
     let server = start_with_tokens("").await;
     let groups = ["contexts", "jobs", "binaries"];
     let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &groups));
@@ -192,7 +192,7 @@ async fn the_cause_of_a_contexts_end_is_told_only_to_those_who_may_see_it() {
 }
 
 #[tokio::test]
-async fn a_former_owner_reads_their_context_after_another_user_has_taken_its_name() {
+async fn former_owner_reads_reused_name() {
     let server = start_with_tokens("").await;
     let users = ["alice", "bob", "carol"];
     let [alice, bob, carol] = users.map(|user| server.user(user, &["contexts"]));
@@ -284,7 +284,7 @@ async fn assert_history_and_charts_keep_to_owners([admin, alice, bob]: [&Api; 3]
 
 #[needs(Browser)]
 #[tokio::test]
-async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() {
+async fn owner_shares_in_the_browser() {
     let server = start_with_tokens("").await;
     let groups = ["contexts", "jobs", "binaries", "data"];
     let token = server.tokens().add("alice", &groups);
@@ -344,7 +344,7 @@ async fn an_owner_shares_a_context_in_the_browser_and_a_job_names_its_version() 
 }
 
 #[tokio::test]
-async fn a_grantee_gets_only_the_buttons_that_work() {
+async fn grantee_sees_only_usable_buttons() {
     let private = "doyen.access.uploads = private";
     let server = start_with_tokens(private).await;
     let groups = ["contexts", "jobs", "binaries"];
@@ -379,7 +379,7 @@ async fn a_grantee_gets_only_the_buttons_that_work() {
 }
 
 #[tokio::test]
-async fn the_overview_shows_the_callers_quota_and_no_other() {
+async fn overview_shows_only_own_quota() {
     let quotas = "doyen.quotas.default { contexts = 1, jobs = 4 }";
     let server = start_with_tokens(quotas).await;
     let groups = ["contexts", "jobs"];

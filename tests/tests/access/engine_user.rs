@@ -35,7 +35,7 @@ pub(super) async fn isolated(builder: Builder) -> Fixture {
 
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_cannot_read_what_the_server_can() {
+async fn job_cannot_read_server_files() {
     let cluster = isolated(Fixture::servers(1)).await;
     let api = cluster.api(0);
     api.upload_executable("reader", READER).await.unwrap();
@@ -95,7 +95,7 @@ async fn a_job_cannot_read_what_the_server_can() {
 
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
+async fn spark_search_ignores_request_paths() {
     let builder =
         Fixture::servers(1).settings("spark.context-settings.python.executable = /usr/bin/python3");
     let cluster = isolated(builder).await;
@@ -115,7 +115,7 @@ async fn the_search_for_spark_loads_nothing_from_a_requests_python_paths() {
 
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_of_another_account_is_killed() {
+async fn job_can_be_killed() {
     let cluster = isolated(Fixture::servers(1)).await;
     let api = cluster.api(0);
     let data = cluster.data_dir();
@@ -149,7 +149,7 @@ async fn a_job_of_another_account_is_killed() {
 
 #[needs(Heavy, Spark, Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scala_and_python_jobs_run_under_the_account() {
+async fn scala_and_python_jobs_run() {
     let python = Need::Spark.python();
     let jar = JobApi::install(find_doyen(), &python)
         .unwrap()
@@ -188,7 +188,7 @@ async fn scala_and_python_jobs_run_under_the_account() {
 
 #[needs(Heavy, Spark, Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn applications_run_under_the_account() {
+async fn applications_run() {
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
     let (builder, _public) = with_public_spark(&python);

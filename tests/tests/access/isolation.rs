@@ -131,7 +131,7 @@ async fn delete(cluster: &Cluster, context: &str) {
 
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn root_sends_only_the_operators_token_and_only_to_the_operators_master() {
+async fn token_goes_only_to_configured_master() {
     let refused = async |key: &str, words: &str| {
         let home = spark_home();
         let named = Master::start();
@@ -165,9 +165,10 @@ async fn root_sends_only_the_operators_token_and_only_to_the_operators_master() 
     );
 }
 
+/// Root does not use the Spark of a context that is older than the account.
 #[needs(Root)]
 #[tokio::test]
-async fn root_does_not_use_the_spark_of_a_context_that_is_older_than_the_account() {
+async fn spark_of_older_context_unused() {
     let home = spark_home();
     let own = spark_home();
     let master = Master::start();
@@ -194,7 +195,7 @@ async fn root_does_not_use_the_spark_of_a_context_that_is_older_than_the_account
 }
 
 #[tokio::test]
-async fn a_driver_is_submitted_to_a_master_only_once_the_configuration_names_it() {
+async fn master_must_be_allowed_first() {
     let home = spark_home();
     let named = Master::start();
     let own = Master::start();
@@ -226,7 +227,7 @@ async fn a_driver_is_submitted_to_a_master_only_once_the_configuration_names_it(
 
 #[needs(Root)]
 #[tokio::test]
-async fn a_job_cannot_have_hdfs_read_with_roots_kerberos_login() {
+async fn job_cannot_borrow_kerberos_login() {
     let home = spark_home();
     let name_node = Master::start();
     let site = "<configuration><property><name>hadoop.security.authentication</name>\
@@ -252,7 +253,7 @@ async fn a_job_cannot_have_hdfs_read_with_roots_kerberos_login() {
 }
 
 #[tokio::test]
-async fn a_site_with_logins_is_told_that_its_job_authors_are_administrators() {
+async fn trusted_job_authors_warning() {
     const WORDS: &str = "job authors are administrators";
     let tokens = TokenFile::new();
     let cases = [("off", "warn", WORDS), ("on", "ok", "accepts")];
@@ -272,7 +273,7 @@ async fn a_site_with_logins_is_told_that_its_job_authors_are_administrators() {
 }
 
 #[tokio::test]
-async fn jobs_inherit_the_listed_variables_and_no_others() {
+async fn jobs_inherit_only_allowed_variables() {
     join_all(["direct", "servers"].map(async |access| {
         let settings =
             format!("doyen {{ job-environment = [ROLE, UNSET], driver-access = {access} }}");

@@ -61,7 +61,7 @@ impl KerberizedServer {
 
 #[needs(Kerberos, Curl)]
 #[tokio::test]
-async fn a_ticket_logs_in_its_principal_once() {
+async fn ticket_logs_in_once() {
     let tokens = TokenFile::new();
     let site = KerberizedServer::start(&tokens.settings()).await;
     let server = &site.server;
@@ -107,7 +107,7 @@ async fn a_ticket_logs_in_its_principal_once() {
 
 #[needs(Kerberos, Curl)]
 #[tokio::test]
-async fn the_spellings_of_a_principal_can_be_one_user() {
+async fn principal_can_ignore_case() {
     let site = KerberizedServer::start("doyen.access.spnego-ignore-case = on").await;
     for (name, user, jobs) in [
         ("ALice", "alice", 200),
@@ -122,7 +122,7 @@ async fn the_spellings_of_a_principal_can_be_one_user() {
 
 #[needs(Kerberos, Curl)]
 #[tokio::test]
-async fn only_the_current_keys_of_http_in_the_keytab_count() {
+async fn only_current_http_keys_count() {
     let site = KerberizedServer::start("").await;
     let alice = site.log_in("alice", HOUR);
     let other = site.kerberos.keytab("host/localhost", HOUR).unwrap();
@@ -150,7 +150,7 @@ async fn only_the_current_keys_of_http_in_the_keytab_count() {
 
 #[needs(Heavy, Kerberos, Curl)]
 #[tokio::test]
-async fn a_stream_lasts_as_long_as_its_ticket() {
+async fn stream_ends_with_its_ticket() {
     let site = KerberizedServer::start("").await;
     // The library adds the allowed skew to a ticket's lifetime.
     let config = fs::read_to_string(site.kerberos.config()).unwrap();

@@ -107,7 +107,7 @@ async fn oidc_follows_a_rotation(url: &str) {
 
 #[needs(Heavy, Java)]
 #[tokio::test]
-async fn passwords_and_tokens_of_a_realm_log_in() {
+async fn passwords_and_tokens_log_in() {
     let folder = tempfile::tempdir().unwrap();
     let mut keycloak = Keycloak::start(folder.path(), &realm()).await.unwrap();
     let realm_url = format!("{}/realms/jobs", keycloak.url);

@@ -10,7 +10,7 @@ const PYTHON: &str =
     "import doyen_client, sys; print(doyen_client.Client().job(sys.argv[1]).killed_by)";
 
 #[tokio::test]
-async fn a_job_names_the_user_who_killed_it_or_deleted_its_context() {
+async fn job_names_its_killer() {
     let tokens = TokenFile::new();
     let settings = tokens.settings()
         + "spark.jobserver.max-jobs-per-context = 1, doyen.max-queued-jobs-per-context = 5";

@@ -81,9 +81,10 @@ fn plain_realm(url: &str) -> String {
     )
 }
 
+/// It takes names as text, not as a filter.
 #[needs(OpenLdap)]
 #[tokio::test]
-async fn the_group_realm_admits_members_and_takes_names_as_text() {
+async fn group_realm_admits_members() {
     let (ldap, authority, folder) = directory().await;
     let ini = format!(
         "realm = spark.jobserver.auth.LdapGroupRealm\n\
@@ -129,7 +130,7 @@ async fn the_group_realm_admits_members_and_takes_names_as_text() {
 
 #[needs(OpenLdap)]
 #[tokio::test]
-async fn a_directory_that_is_untrusted_hangs_or_is_down_gives_503() {
+async fn failing_directory_gives_503() {
     let (mut ldap, _, folder) = directory().await;
     let settings = "access-control.auth-timeout = 3s\n\
                     doyen.access { default-roles = [\"jobs:read\"], cache-ttl = 1h }";
@@ -196,7 +197,7 @@ async fn a_namesake_lends_no_groups() {
 
 #[needs(OpenLdap)]
 #[tokio::test]
-async fn every_spelling_of_a_bind_name_is_one_user() {
+async fn bind_name_spellings_are_one_user() {
     let (ldap, _, folder) = directory().await;
     for (template, answers, expected) in [
         ("{0}@corp.example", true, "Dora"),
@@ -224,7 +225,7 @@ async fn submit(api: &Api) -> Value {
 
 #[needs(OpenLdap)]
 #[tokio::test]
-async fn what_was_stored_under_another_spelling_stays_with_its_user() {
+async fn older_spelling_keeps_its_objects() {
     let (ldap, _, folder) = directory().await;
     let url = active_directory::start(&ldap.url, ACCOUNTS, true);
     let ini = realm(PLAIN, &url, "{0}@corp.example") + "[users]\nALICE = local, data";

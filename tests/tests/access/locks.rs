@@ -83,7 +83,7 @@ async fn assert_refused(api: &Api, call: Call, rule: &str) {
 }
 
 #[tokio::test]
-async fn a_rule_holds_in_every_spelling_and_on_every_route() {
+async fn every_spelling_and_route() {
     let cluster = start().await;
     let api = cluster.api(0);
     for &(name, value, rule) in SPELLINGS {
@@ -148,8 +148,9 @@ async fn a_rule_holds_in_every_spelling_and_on_every_route() {
     stop_clean(cluster, &["c"]).await;
 }
 
+/// A rerun is checked again.
 #[tokio::test]
-async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
+async fn most_generous_role_counts() {
     let mut cluster = start().await;
     let token = cluster
         .tokens()
@@ -205,7 +206,7 @@ async fn the_most_generous_role_counts_and_a_rerun_is_checked_again() {
 }
 
 #[tokio::test]
-async fn no_request_leaves_a_fixed_master_or_deploy_mode() {
+async fn master_and_deploy_mode_stay_fixed() {
     let cluster = Fixture::servers(1)
         .settings(
             r#"
@@ -233,7 +234,7 @@ async fn no_request_leaves_a_fixed_master_or_deploy_mode() {
 }
 
 #[test]
-fn a_mistaken_rule_is_an_error_at_its_line() {
+fn wrong_rule_names_its_line() {
     let tokens = TokenFile::new();
     tokens.add("admin", &["*"]);
     let folder = tempfile::tempdir().unwrap();

@@ -80,7 +80,7 @@ async fn answer(stream: TcpStream, issuer: String, behavior: Behavior) {
 }
 
 #[tokio::test]
-async fn only_a_current_token_of_the_issuer_for_this_audience_passes() {
+async fn issuer_audience_and_expiry_are_checked() {
     let key = Key::new("1");
     let symmetric = Key::of(
         "2",
@@ -142,7 +142,7 @@ async fn only_a_current_token_of_the_issuer_for_this_audience_passes() {
 }
 
 #[tokio::test]
-async fn keys_rotate_and_a_provider_that_fails_gives_503() {
+async fn key_rotation_and_provider_outage() {
     let provider = Provider::start(Behavior::Closes).await;
     let server = provider.server().await;
     let old = Key::new("old");
@@ -176,7 +176,7 @@ async fn keys_rotate_and_a_provider_that_fails_gives_503() {
 }
 
 #[tokio::test]
-async fn the_kind_of_a_token_its_client_and_its_email_are_checked() {
+async fn type_client_and_email_are_checked() {
     let mut key = Key::new("1");
     let provider = Provider::start(Behavior::Serves(vec![key.published()])).await;
     let logout = json!({"events": {"http://schemas.openid.net/event/backchannel-logout": {}}});

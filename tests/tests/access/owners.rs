@@ -29,7 +29,7 @@ async fn upload(api: &Api) {
 }
 
 #[tokio::test]
-async fn users_share_configured_contexts_and_nothing_else() {
+async fn only_configured_contexts_are_shared() {
     let server = start_with_tokens("spark.contexts.shared { a = 1 }").await;
     let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, USER));
     let auditor = server.user("auditor", &["jobs:read", "all-users"]);
@@ -95,7 +95,7 @@ async fn users_share_configured_contexts_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_identity() {
+async fn proxy_users_have_own_namespaces() {
     let settings = "access-control.shiro.use-as-proxy-user = on\nspark.contexts.shared { a = 1 }";
     let server = start_with_tokens(settings).await;
     let [short, long] = ["a", "a~b"].map(|user| server.user(user, USER));
@@ -167,7 +167,7 @@ async fn with_proxy_users_each_user_has_a_namespace_and_cannot_pick_another_iden
 }
 
 #[tokio::test]
-async fn an_adhoc_context_runs_as_its_proxy_user() {
+async fn adhoc_context_has_proxy_user() {
     let server = start_with_tokens("access-control.shiro.use-as-proxy-user = on").await;
     let user = server.user("a~b", USER);
     upload(&user).await;
@@ -195,7 +195,7 @@ async fn an_adhoc_context_runs_as_its_proxy_user() {
 }
 
 #[tokio::test]
-async fn a_driver_needs_no_file_of_the_logins() {
+async fn driver_needs_no_login_files() {
     let tokens = TokenFile::new();
     let token = tokens.add("alice", USER);
     let ini = tempfile::NamedTempFile::new().unwrap();
@@ -210,7 +210,7 @@ async fn a_driver_needs_no_file_of_the_logins() {
 }
 
 #[tokio::test]
-async fn only_its_owner_reads_the_secrets_of_a_job() {
+async fn only_owner_reads_job_secrets() {
     let server = start_with_tokens("").await;
     let alice = server.user("alice", USER);
     let auditor = server.user("auditor", &["jobs:read", "all-users"]);
@@ -236,7 +236,7 @@ async fn only_its_owner_reads_the_secrets_of_a_job() {
 }
 
 #[tokio::test]
-async fn shared_routes_name_no_context_or_job_of_another_user() {
+async fn shared_routes_hide_other_users() {
     let server = start_with_tokens("").await;
     let permissions = [USER, &["cluster:read"]].concat();
     let [alice, bob] = ["alice", "bob"].map(|user| server.user(user, &permissions));

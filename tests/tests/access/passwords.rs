@@ -21,7 +21,7 @@ async fn start(settings: &str) -> (Fixture, tempfile::NamedTempFile) {
 }
 
 #[tokio::test]
-async fn users_log_in_with_the_permissions_of_their_roles() {
+async fn roles_give_permissions() {
     let (server, file) = start("").await;
     let refused = server.stranger().get("/jobs").await.unwrap();
     assert_eq!(
@@ -54,8 +54,9 @@ async fn users_log_in_with_the_permissions_of_their_roles() {
     assert_nowhere(&server, &["hunter"]);
 }
 
+/// For one user at one address.
 #[tokio::test]
-async fn guessing_is_throttled_for_one_user_at_one_address() {
+async fn guessing_is_throttled() {
     let (server, _file) =
         start("doyen.access.trusted-proxies = [\"10.0.0.5\", \"127.0.0.0/8\"]").await;
     let from = async |address: &str, user: &str, password: &str| {
@@ -79,7 +80,7 @@ async fn guessing_is_throttled_for_one_user_at_one_address() {
 }
 
 #[tokio::test]
-async fn a_user_name_cannot_forge_a_line_of_the_audit_log() {
+async fn user_name_cannot_forge_audit_lines() {
     let (server, _file) = start("").await;
     let names = ["x\"}\n{\"user\"=\"admin\"}", "a\r\u{1b}[2J\\", "%s{}\0"];
     for name in names {
@@ -98,8 +99,9 @@ async fn a_user_name_cannot_forge_a_line_of_the_audit_log() {
     assert_nowhere(&server, &["hunter2"]);
 }
 
+/// They create no user.
 #[tokio::test]
-async fn slips_reach_the_operator_and_make_no_user() {
+async fn mistakes_are_reported_to_operator() {
     let ini =
         "[users]\neve = hunter2, analysts\n[roles] # our teams\nanalysts = jobs, context:read\n";
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -133,7 +135,7 @@ async fn slips_reach_the_operator_and_make_no_user() {
 }
 
 #[tokio::test]
-async fn the_file_is_read_as_editors_save_it() {
+async fn editor_encodings_are_read() {
     let (running, file) = start("").await;
     let text = |user| format!("# Büro\r\n[users]\r\n{user} = hunter2, jobs\r\n");
     let latin1 = |text: String| {

@@ -126,7 +126,7 @@ async fn race(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
+async fn role_quota_is_exact_across_servers() {
     let quotas = "doyen.quotas.roles.etl { contexts = 1, jobs = 60, bytes = 1 kB }";
     let site = start(&format!("{SHARED}{quotas}")).await;
     let ann = member_of_etl(&site, "ann");
@@ -184,7 +184,7 @@ async fn two_users_at_two_servers_get_exactly_the_places_of_their_role() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
+async fn lowered_quota_refuses_but_ends_nothing() {
     let mut site = start(SHARED).await;
     let ann = member_of_etl(&site, "ann");
     let api = &ann.at[1];
@@ -245,7 +245,7 @@ async fn a_quota_below_the_use_ends_nothing_and_refuses_on_every_route() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_waits_for_a_context_that_is_about_to_stop() {
+async fn request_waits_for_stopping_context() {
     let site = start("doyen.engine = process, doyen.quotas.default.contexts = 1").await;
     let ann = member_of_etl(&site, "ann");
     let run = async |server: usize| {
@@ -275,7 +275,7 @@ async fn with_bytes(tokens: &TokenFile, bytes: &str) -> (Fixture, Api) {
 }
 
 #[tokio::test]
-async fn what_a_user_deletes_cannot_fill_the_store() {
+async fn deleted_uploads_cannot_fill_store() {
     let tokens = TokenFile::new();
     let (server, ann) = with_bytes(&tokens, "500 kB").await;
     for number in 0..10 {
@@ -309,7 +309,7 @@ fn files_of_size(folder: &Path, bytes: u64) -> usize {
 }
 
 #[tokio::test]
-async fn a_version_that_replaces_the_oldest_needs_only_the_difference() {
+async fn replacing_version_needs_only_the_difference() {
     let tokens = TokenFile::new();
     let (_server, ann) = with_bytes(&tokens, "5000 B").await;
     let upload = async |name: &str, number: usize, bytes: usize| {
@@ -340,7 +340,7 @@ client.delete_application_file(file.sha256)
 print(file.size, client.application_files())";
 
 #[tokio::test]
-async fn a_user_lists_and_deletes_the_files_of_applications() {
+async fn application_files_are_listed_and_deleted() {
     let tokens = TokenFile::new();
     let (server, ann) = with_bytes(&tokens, "1 kB").await;
     let bob = server.bearer(&tokens.add("bob", &["*"]));
@@ -419,7 +419,7 @@ fn assert_clients_report_it(site: &Fixture, user: &User) {
 }
 
 #[tokio::test]
-async fn the_users_of_a_context_take_turns_without_any_quota() {
+async fn users_take_turns_without_quota() {
     let site = start(SHARED).await;
     let ann = member_of_etl(&site, "ann");
     let bob = member_of_etl(&site, "bob");
@@ -482,7 +482,7 @@ fn check_config(settings: &str) -> (bool, String) {
 }
 
 #[test]
-fn a_quota_that_would_limit_nobody_is_reported() {
+fn ineffective_quota_is_reported() {
     let tokens = TokenFile::new();
     tokens.add("ann", &["jobs"]);
     let check = |quota| check_config(&format!("{}doyen.{quota}.jobs = 1", tokens.settings()));
@@ -499,7 +499,7 @@ fn a_quota_that_would_limit_nobody_is_reported() {
 }
 
 #[test]
-fn a_wrong_quota_is_an_error_that_says_what_is_expected() {
+fn wrong_quota_is_explained() {
     let tokens = TokenFile::new();
     let login = tokens.settings() + "doyen.access.roles.etl = []\n";
     let login = login.as_str();

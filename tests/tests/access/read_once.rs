@@ -54,7 +54,7 @@ async fn assert_drivers_have_the_configuration(site: &Fixture, api: &Api) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_from_a_pipe_keeps_its_logins_and_reaches_drivers() {
+async fn piped_configuration_reaches_drivers() {
     for script in [
         r#"exec "$0" server --config <(cat "$1")"#,
         r#"exec "$0" server --config /dev/stdin < <(cat "$1")"#,
@@ -71,7 +71,7 @@ async fn a_configuration_from_a_pipe_keeps_its_logins_and_reaches_drivers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drivers_do_not_see_what_became_of_the_files_after_the_start() {
+async fn drivers_ignore_later_file_changes() {
     let site = site("include \"app\"\n".to_owned());
     let folder = site.path();
     fs::write(folder.join("app.conf"), JOB_CONFIG).unwrap();
@@ -83,7 +83,7 @@ async fn drivers_do_not_see_what_became_of_the_files_after_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn logins_from_pipes_outlast_the_next_look_at_their_files() {
+async fn piped_logins_outlast_a_reread() {
     let tokens = TokenFile::new();
     let token = tokens.add("alice", &["*"]);
     let site = site(tokens.settings() + &shiro_settings(Path::new("/dev/fd/8")));
@@ -103,7 +103,7 @@ async fn logins_from_pipes_outlast_the_next_look_at_their_files() {
 
 #[needs(Root)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_of_another_account_does_not_inherit_the_configurations_descriptor() {
+async fn job_does_not_inherit_descriptor() {
     let site = site("doyen.engine-user = nobody\n".to_owned());
     fs::set_permissions(site.path(), Permissions::from_mode(0o755)).unwrap();
     let _running = started(&site, r#"exec "$0" server --config /dev/fd/8 8<"$1""#).await;
@@ -117,7 +117,7 @@ async fn a_job_of_another_account_does_not_inherit_the_configurations_descriptor
 }
 
 #[tokio::test]
-async fn pipes_that_cannot_work_stop_the_start() {
+async fn unusable_pipes_stop_the_start() {
     for (script, words) in [
         (
             r#"exec "$0" config check --config <(false)"#,
@@ -146,7 +146,7 @@ async fn pipes_that_cannot_work_stop_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_takes_its_configuration_from_a_pipe() {
+async fn backup_reads_piped_configuration() {
     let site = start_server("").await;
     let script =
         r#""$0" backup --config <(cat "$1") "$1.backup" && "$0" backup --verify "$1.backup""#;

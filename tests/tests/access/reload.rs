@@ -78,8 +78,9 @@ impl ReloadingServers {
     }
 }
 
+/// Every server counts what one of them admitted meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_server_counts_what_one_admitted_while_its_quota_was_off() {
+async fn use_counts_while_quota_is_off() {
     let site = ReloadingServers::start("doyen.quotas.default.bytes = 250B").await;
     site.upload(0, ANN, "a", 200).await;
     site.reload("doyen.quotas.default.bytes = unlimited", "quotas-applied")
@@ -99,8 +100,9 @@ async fn every_server_counts_what_one_admitted_while_its_quota_was_off() {
     stop_clean(site.cluster, &[]).await;
 }
 
+/// The valid one ends a stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bad_file_changes_nothing_and_a_good_one_ends_a_stream() {
+async fn only_valid_file_takes_effect() {
     let site = ReloadingServers::start("").await;
     let ann = site.cluster.authorized(0, ANN);
     let fewer = "doyen.access.roles.etl = [contexts]\n";
@@ -139,7 +141,7 @@ async fn a_bad_file_changes_nothing_and_a_good_one_ends_a_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reload_adds_a_lock_and_starts_and_stops_a_pool() {
+async fn locks_and_pools_change() {
     let site = ReloadingServers::start("").await;
     let settings = "doyen.spares.p { size = 1, settings { doyen.engine = process } }\n\
         doyen.locks.default.max.num-cpu-cores = 64";
@@ -159,8 +161,9 @@ async fn a_reload_adds_a_lock_and_starts_and_stops_a_pool() {
     stop_clean(site.cluster, &[]).await;
 }
 
+/// Expired tokens charge no role, and a bad line frees none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn expired_tokens_charge_no_role_and_a_bad_line_frees_none() {
+async fn expired_tokens_and_bad_lines() {
     let site = ReloadingServers::start(
         "doyen.quotas.roles.etl.bytes = 250B, doyen.access.protect-metrics = off",
     )

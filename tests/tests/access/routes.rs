@@ -200,7 +200,7 @@ pub(crate) async fn documented(api: &Api) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn every_route_checks_the_login_the_permission_and_the_owner() {
+async fn every_route_checks_access() {
     let tokens = TokenFile::new();
     let settings = "doyen.access { protect-metrics = on, stored-tokens = on }";
     let server = start_server(&(tokens.settings() + settings)).await;
@@ -283,8 +283,9 @@ async fn check_owner(server: &Fixture, tokens: &TokenFile, objects: &Objects) {
     }
 }
 
+/// It shows only the user's objects, and ends with the login.
 #[tokio::test]
-async fn the_event_stream_shows_only_own_objects_and_ends_with_its_login() {
+async fn event_stream_follows_its_login() {
     let server = start_with_tokens("").await;
     let [alice, bob] =
         ["alice", "bob"].map(|user| server.tokens().add(user, &["contexts", "events"]));
@@ -322,7 +323,7 @@ async fn the_event_stream_shows_only_own_objects_and_ends_with_its_login() {
 }
 
 #[tokio::test]
-async fn the_proxy_user_of_a_batch_follows_the_servers_rules() {
+async fn proxy_user_of_a_batch() {
     let tokens = TokenFile::new();
     let proxied = "access-control.shiro.use-as-proxy-user = on";
     for (settings, expected) in [

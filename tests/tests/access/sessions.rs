@@ -6,7 +6,7 @@ use serde_json::json;
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_users_with_one_session_id_have_two_sessions() {
+async fn session_ids_are_per_user() {
     let server = Fixture::servers(1)
         .python(Need::Spark.python())
         .tokens(TokenFile::new())

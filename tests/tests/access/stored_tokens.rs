@@ -98,7 +98,7 @@ async fn first_status(api: &Api) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_that_is_revoked_while_a_server_is_off_never_works_there() {
+async fn revocation_reaches_a_stopped_server() {
     let mut site = TokenStoreServers::start(2, "").await;
     let ann = site.ok(0, "token create ann -p jobs,contexts");
     assert_eq!(status(&site.api(1, &ann)).await, 200, "it works at once");
@@ -140,7 +140,7 @@ async fn a_token_that_is_revoked_while_a_server_is_off_never_works_there() {
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_administrators_at_two_servers_lose_no_change() {
+async fn concurrent_changes_are_kept() {
     let site = TokenStoreServers::start(2, "").await;
     let work = |server: usize| {
         let kept = (0..10).map(|round| {
@@ -168,7 +168,7 @@ async fn two_administrators_at_two_servers_lose_no_change() {
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_revocation_ends_a_stream_and_reaches_a_server_that_was_paused() {
+async fn revocation_reaches_a_paused_server() {
     let mut site = TokenStoreServers::start(2, "doyen.times.downing-delay = 30s").await;
     let holder = site.cluster.holder().await.unwrap();
     let other = 1 - holder;
@@ -199,7 +199,7 @@ async fn a_revocation_ends_a_stream_and_reaches_a_server_that_was_paused() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stored_tokens_outlast_an_outage_of_the_store_only_for_their_time() {
+async fn max_age_during_store_outage() {
     let mut postgres = Postgres::start().await.unwrap();
     let file = TokenFile::new();
     let settings = file.settings() + "doyen.access.stored-tokens-max-age = 10s";
@@ -239,9 +239,10 @@ async fn stored_tokens_outlast_an_outage_of_the_store_only_for_their_time() {
     assert_eq!((status(&monitor).await, status(&revoked).await), (200, 401));
 }
 
+/// A server repeats a revocation that the store has lost.
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_and_a_repair_keep_tokens_and_a_server_repeats_a_lost_revocation() {
+async fn restore_and_repair_keep_tokens() {
     let site = TokenStoreServers::start(1, "").await;
     let [stays, before, after] = ["stays", "before", "after"]
         .map(|user| site.ok(0, &format!("token create {user} -p jobs")));
@@ -285,7 +286,7 @@ async fn a_restore_and_a_repair_keep_tokens_and_a_server_repeats_a_lost_revocati
 
 #[needs(Heavy)]
 #[tokio::test]
-async fn a_token_file_is_moved_in_and_an_old_copy_brings_nothing_back() {
+async fn old_file_revives_no_token() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokens");
     let file = path.to_str().unwrap();
@@ -335,7 +336,7 @@ async fn a_token_file_is_moved_in_and_an_old_copy_brings_nothing_back() {
 }
 
 #[tokio::test]
-async fn nobody_gives_a_token_more_than_they_have() {
+async fn nobody_grants_beyond_own_permissions() {
     let site = TokenStoreServers::start(1, "").await;
     let ann = site.ok(0, "token create ann -p tokens,jobs:read --roles analysts");
     let doyen = |command: &str| run(&site.cluster, 0, &ann, command);
@@ -359,7 +360,7 @@ async fn nobody_gives_a_token_more_than_they_have() {
 }
 
 #[tokio::test]
-async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
+async fn offboard_revokes_and_lists_objects() {
     let site = TokenStoreServers::start(1, "").await;
     let token = site.ok(0, "token create ann -p binaries,contexts,jobs,data");
     let ann = site.api(0, &token);
@@ -401,14 +402,14 @@ async fn offboard_revokes_her_tokens_and_lists_what_is_hers() {
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_report_a_token_file_that_missed_a_revocation() {
+async fn differing_token_files_are_reported() {
     // Without stored tokens, no server can revoke hers.
     check_differing_files("", 1, "not all tokens were revoked").await;
 }
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offboard_fails_while_another_file_may_have_her_token() {
+async fn offboard_fails_while_files_differ() {
     check_differing_files(STORED, 0, "make the files equal").await;
 }
 

@@ -19,7 +19,7 @@ fn token(file: &str, arguments: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn tokens_are_created_and_revoked_while_the_server_runs() {
+async fn create_and_revoke_without_restart() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokens");
     let file = path.to_str().unwrap();
@@ -81,7 +81,7 @@ async fn tokens_are_created_and_revoked_while_the_server_runs() {
 }
 
 #[tokio::test]
-async fn a_flood_of_wrong_tokens_does_not_lock_out_a_valid_one() {
+async fn flood_locks_out_no_valid_token() {
     let tokens = TokenFile::new();
     let valid = tokens.add("alice", &["jobs"]);
     let server = start_server(&tokens.settings()).await;
@@ -96,7 +96,7 @@ async fn a_flood_of_wrong_tokens_does_not_lock_out_a_valid_one() {
 }
 
 #[test]
-fn wrong_arguments_are_explained_and_write_nothing() {
+fn wrong_arguments_write_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokens");
     for (arguments, expected) in [

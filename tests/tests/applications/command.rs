@@ -87,7 +87,7 @@ pub(super) async fn end(mut running: Running) -> (i32, String) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
+async fn runs_once_whichever_process_dies() {
     let restarts = "doyen.restart.policy = on-failure";
     let mut site = SparkServers::start(&Need::Spark.python(), 3, restarts).await;
     let holder = site.cluster.holder().await.unwrap();
@@ -129,7 +129,7 @@ async fn an_application_runs_once_and_its_output_is_whole_whoever_dies() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
+async fn packages_and_file_patterns() {
     let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     let folder = user.folder.path().display();
@@ -159,7 +159,7 @@ async fn packages_come_from_a_repository_and_a_pattern_names_several_files() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_reach_spark_and_neither_secrets_nor_the_ui_are_exposed() {
+async fn settings_arrive_and_secrets_stay_hidden() {
     let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let user = User::of(&site.cluster, &[0]);
     let script = "import time\nfrom pyspark.sql import SparkSession\n\

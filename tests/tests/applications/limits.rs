@@ -14,7 +14,7 @@ use std::process::Command;
 use std::time::Instant;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_have_a_limit_of_their_own() {
+async fn files_have_their_own_limit() {
     let cluster = cluster(1).await;
     let user = User::of(&cluster, &[0]);
     user.write("a.py", "");
@@ -55,7 +55,7 @@ print('found', packed(), SparkContext().parallelize([0], 1).map(packed).first())
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_environment_takes_little_memory() {
+async fn large_environment_takes_little_memory() {
     let python = Need::Spark.python();
     let site = SparkServers::start(&python, 1, "").await;
     let user = User::of(&site.cluster, &[0]);

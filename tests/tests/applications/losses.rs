@@ -38,18 +38,18 @@ async fn is_told(spark: Need, context: Option<&str>) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_in_its_own_context_is_told() {
+async fn reported_in_own_context() {
     is_told(Need::Spark, None).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_in_a_shared_context_is_told() {
+async fn reported_in_shared_context() {
     is_told(Need::Spark, SHARED).await;
 }
 
 #[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_on_spark_4_is_told() {
+async fn reported_on_spark_4() {
     is_told(Need::Spark4, None).await;
 }

@@ -248,7 +248,7 @@ async fn in_a_shared_context(site: &SparkServers) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn applications_run_alone_and_in_a_shared_context() {
+async fn alone_and_in_shared_context() {
     let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let user = command::User::of(&site.cluster, &[0]);
     let pi = site.example("pi.py").display().to_string();
@@ -267,7 +267,7 @@ async fn applications_run_alone_and_in_a_shared_context() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_starts_spark_itself_and_its_exit_code_decides() {
+async fn exit_code_decides_the_outcome() {
     let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     in_contexts_of_their_own(&site).await;
     site.stop(&[]).await;
@@ -284,7 +284,7 @@ async fn applications_run_on_spark_4() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_examples_of_pyspark_run_unchanged_in_a_shared_context() {
+async fn pyspark_examples_in_shared_context() {
     let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     let api = &site.api;
     create_spark_context(api, "shared", &[], SOON)

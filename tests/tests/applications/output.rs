@@ -272,19 +272,20 @@ async fn in_both_kinds_of_context(python: &Path) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn standard_output_is_exact_in_both_kinds_of_context() {
+async fn exact_in_both_context_kinds() {
     in_both_kinds_of_context(&Need::Spark.python()).await;
 }
 
 #[needs(Spark, Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn standard_output_is_exact_on_spark_4() {
+async fn exact_on_spark_4() {
     in_both_kinds_of_context(&Need::Spark4.python()).await;
 }
 
+/// Standard output outlives a server, and a lost driver is reported.
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn standard_output_outlives_a_server_and_a_lost_driver_is_reported() {
+async fn lost_server_and_lost_driver() {
     let mut site = SparkServers::start(&Need::Spark.python(), 3, "").await;
     let holder = site.cluster.holder().await.unwrap();
     let others = site.cluster.others(holder);
@@ -304,7 +305,7 @@ async fn standard_output_outlives_a_server_and_a_lost_driver_is_reported() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_stored_logs_only_an_application_that_prints_fails() {
+async fn printing_fails_without_stored_logs() {
     JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let cluster = Fixture::servers(1)
         .python(Need::Spark.python())

@@ -51,7 +51,7 @@ fn bad_applications(script: &str, other: &str) -> Vec<(Value, u16, &'static str)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bad_application_is_refused_with_a_remedy_and_leaves_nothing() {
+async fn bad_application_leaves_nothing() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     api.create_process_context("plain").await.unwrap();

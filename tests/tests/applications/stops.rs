@@ -28,9 +28,10 @@ enum Stop {
     Signal(usize, Fault),
 }
 
+/// No end from outside finishes an application or leaves its script running.
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_end_from_outside_finishes_an_application_or_leaves_its_script() {
+async fn forced_end_is_no_success() {
     let site = SparkServers::start(
         &Need::Spark.python(),
         1,
@@ -87,7 +88,7 @@ async fn no_end_from_outside_finishes_an_application_or_leaves_its_script() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn variables_grace_and_supervision_work_in_client_mode() {
+async fn controls_work_in_client_mode() {
     let python = Need::Spark.python();
     let site = SparkServers::start(&python, 1, "").await;
     check_script_stop(&site.api, None, Some(&python))
@@ -100,7 +101,7 @@ async fn variables_grace_and_supervision_work_in_client_mode() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn variables_grace_and_supervision_work_in_a_shared_context() {
+async fn controls_work_in_shared_context() {
     let site = SparkServers::start(&Need::Spark.python(), 1, "").await;
     create_spark_context(&site.api, "shared", &[], SOON)
         .await

@@ -102,12 +102,12 @@ async fn each_row_is_written_once(contexts: &[&str]) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_in_its_own_context_writes_each_row_once() {
+async fn exactly_once_in_own_context() {
     each_row_is_written_once(&[]).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_in_a_shared_context_writes_each_row_once() {
+async fn exactly_once_in_shared_context() {
     each_row_is_written_once(&["shared"]).await;
 }

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 const OTHER: u32 = 65_534;
 
 #[tokio::test]
-async fn a_file_that_is_no_whole_backup_is_refused_before_anything_is_written() {
+async fn incomplete_file_writes_nothing() {
     let site = empty_site(1, "");
     let whole = fs::read(golden()).unwrap();
     let mut damaged = whole.clone();
@@ -43,7 +43,7 @@ async fn a_file_that_is_no_whole_backup_is_refused_before_anything_is_written() 
 }
 
 #[tokio::test]
-async fn a_backup_needs_a_site_replaces_no_file_and_reports_what_the_site_lacks() {
+async fn unusable_site_or_target() {
     let site = empty_site(1, "");
     let file = site.path().join("a.backup");
     let config = &site.server(0).config;
@@ -93,7 +93,7 @@ async fn a_backup_needs_a_site_replaces_no_file_and_reports_what_the_site_lacks(
 
 #[needs(Root)]
 #[tokio::test]
-async fn nobody_writes_to_the_data_folder_of_another_user() {
+async fn foreign_data_folder_is_refused() {
     let site = empty_site(1, "");
     let data = site.data_dir();
     let file = site.path().join("a.backup");

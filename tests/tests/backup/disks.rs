@@ -75,9 +75,10 @@ impl Drop for Disk {
     }
 }
 
+/// They lose nothing, and can be repeated.
 #[needs(Mounts)]
 #[tokio::test]
-async fn a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeated() {
+async fn restore_and_backup_fill_disk() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }
@@ -115,7 +116,7 @@ async fn a_restore_or_backup_that_fills_its_disk_loses_nothing_and_can_be_repeat
 
 #[needs(Mounts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_on_a_full_disk_says_so_and_recovers_with_all_that_it_acknowledged() {
+async fn server_recovers_from_full_disk() {
     if !has_own_mounts() {
         return; // Not a skip: it has run in a child process.
     }

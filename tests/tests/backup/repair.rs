@@ -84,7 +84,7 @@ async fn serves_again(mut site: Fixture, answers: &Answers) {
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_zookeeper_revives_no_paused_holder_and_is_repaired() {
+async fn restored_zookeeper_revives_no_holder() {
     let (mut store, mut site) = on_zookeeper(2).await;
     let api = site.api(0);
     let answers = populate(&api).await;
@@ -128,7 +128,7 @@ async fn a_restored_zookeeper_revives_no_paused_holder_and_is_repaired() {
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_record_that_zookeeper_loses_is_named_and_repaired() {
+async fn lost_zookeeper_records_are_repaired() {
     let (store, mut site) = on_zookeeper(1).await;
     let answers = populate(&site.api(0)).await;
     let mut id = String::new();
@@ -158,8 +158,9 @@ async fn each_record_that_zookeeper_loses_is_named_and_repaired() {
     serves_again(site, &answers).await;
 }
 
+/// It goes back while the servers are stopped. The repair awaits the leases.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_embedded_store_that_went_back_under_stopped_servers_is_repaired_and_awaits_the_leases()
+async fn rolled_back_embedded_store()
 {
     let mut site = Fixture::servers(1).start().await;
     let api = site.api(0);
@@ -216,7 +217,7 @@ async fn kill_with_children(store: &mut Postgres) {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn postgresql_that_went_back_while_nothing_ran_is_noticed_and_repaired() {
+async fn rolled_back_postgresql() {
     let mut store = Postgres::start().await.unwrap();
     let builder = Fixture::servers(1).postgres(&store.url(store.port));
     let mut site = builder.start().await;

@@ -90,8 +90,9 @@ fn signature(secret: &[u8], request: &Request) -> String {
     format!("v1,{}", STANDARD.encode(mac))
 }
 
+/// Signed, and over TLS.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_end_of_a_job_is_posted_once_signed_and_over_tls() {
+async fn every_end_is_posted_once() {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new(folder.path(), "ca").unwrap();
     let certificate = authority.issue("receiver").unwrap();
@@ -167,7 +168,7 @@ async fn every_end_of_a_job_is_posted_once_signed_and_over_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn receivers_that_misbehave_are_bounded_and_others_are_not_called() {
+async fn misbehaving_receivers_are_limited() {
     let forbidden = WebServer::start(None, |_, _| Response::Status(200)).await;
     let elsewhere = forbidden.url("/");
     let web = WebServer::start(None, move |request, earlier| match &*request.target {
@@ -232,13 +233,13 @@ async fn receivers_that_misbehave_are_bounded_and_others_are_not_called() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callbacks_survive_the_death_of_servers() {
+async fn survive_server_death() {
     survive(Fixture::servers(2)).await;
 }
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn so_they_do_on_postgres() {
+async fn failover_on_postgres() {
     let postgres = Postgres::start().await.unwrap();
     let builder = Fixture::servers(2).postgres(&postgres.url(postgres.port));
     survive(builder).await;

@@ -18,7 +18,7 @@ fn nobody() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn binaries_and_contexts_are_created_listed_and_deleted() {
+async fn manage_binaries_and_contexts() {
     let cluster = cluster_with(1, "akka.http.server.parsing.max-content-length = 1m").await;
     let user = User::new(&[cluster.url(0)]);
     let wheel = "my_jobs-1.0-py3-none-any.whl";
@@ -66,7 +66,7 @@ async fn binaries_and_contexts_are_created_listed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_and_a_callback_url_arrive_unchanged() {
+async fn configuration_and_callback_arrive_unchanged() {
     let cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
@@ -121,7 +121,7 @@ async fn a_configuration_and_a_callback_url_arrive_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_used_key_is_no_new_submission() {
+async fn used_key_submits_nothing() {
     let cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
@@ -151,7 +151,7 @@ async fn a_used_key_is_no_new_submission() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_exit_code_says_how_a_job_has_ended() {
+async fn exit_code_reports_the_outcome() {
     let cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
@@ -206,7 +206,7 @@ async fn the_exit_code_says_how_a_job_has_ended() {
 }
 
 #[tokio::test]
-async fn wrong_usage_is_explained_before_anything_is_sent() {
+async fn wrong_usage_sends_nothing() {
     let user = User::new(&[nobody()]);
     user.write("notes.txt", "text");
     user.write("empty", "\r\n");
@@ -237,7 +237,7 @@ async fn wrong_usage_is_explained_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn without_a_server_each_url_is_named() {
+async fn unreachable_urls_are_named() {
     let urls = [nobody(), nobody()];
     let user = User::new(&urls);
     let ended = user.run("submit a b --retry-for 300ms").await;

@@ -19,7 +19,7 @@ fn content() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_files_are_uploaded_listed_downloaded_and_deleted() {
+async fn upload_list_download_and_delete() {
     let cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     user.write("prices.bin", content());
@@ -85,7 +85,7 @@ async fn cutting_relay(server: SocketAddr) -> (String, Arc<AtomicU32>) {
 
 #[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_download_that_is_cut_goes_on_at_another_server_or_leaves_no_file() {
+async fn interrupted_download_resumes_or_leaves_nothing() {
     let cluster = cluster(1).await;
     let python = Need::Clients.python();
     let (relay, cuts) = cutting_relay(cluster.server(0).http_address()).await;

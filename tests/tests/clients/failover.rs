@@ -119,7 +119,7 @@ impl Lossy {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_whose_response_is_lost_takes_effect_once() {
+async fn lost_response_to_a_command() {
     let cluster = cluster(1).await;
     let lossy = Lossy::new(&cluster).await;
     let user = &lossy.user;
@@ -155,7 +155,7 @@ async fn a_command_whose_response_is_lost_takes_effect_once() {
 
 #[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_python_call_whose_response_is_lost_takes_effect_once() {
+async fn lost_response_to_python() {
     let python = Need::Clients.python();
     let cluster = cluster(1).await;
     let lossy = Lossy::new(&cluster).await;
@@ -183,7 +183,7 @@ async fn a_python_call_whose_response_is_lost_takes_effect_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_waits_for_its_only_server_to_restart() {
+async fn command_waits_for_server_restart() {
     let mut cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     cluster.kill(0).await.unwrap();

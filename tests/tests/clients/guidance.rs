@@ -7,7 +7,7 @@ use doyen_tests::fixtures::{Fixture, cluster, stop_clean};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn following_shows_the_log_then_the_outcome_and_ctrl_c_leaves_the_job() {
+async fn follow_and_ctrl_c() {
     let cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
@@ -94,7 +94,7 @@ async fn a_misspelt_name_gets_a_suggestion() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statuses_and_times_are_taken_as_people_type_them() {
+async fn lenient_statuses_and_times() {
     let cluster = cluster(1).await;
     let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
@@ -177,7 +177,7 @@ impl TwoUsers {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
+async fn prefix_matches_only_visible_jobs() {
     let site = TwoUsers::start().await;
     let ann = site.ann.clone();
     let bob = site.bob.clone();
@@ -225,7 +225,7 @@ async fn a_prefix_counts_only_the_jobs_that_the_caller_may_see() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusal_names_its_cause_and_nothing_that_is_hidden() {
+async fn refusal_reveals_nothing_hidden() {
     let site = TwoUsers::start().await;
     let ann = site.ann.clone();
     let bob = site.bob.clone();

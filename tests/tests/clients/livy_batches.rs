@@ -102,7 +102,7 @@ fn runs(user: &User, gate: &str) -> usize {
 }
 
 #[tokio::test]
-async fn bad_requests_get_livys_errors_and_start_nothing() {
+async fn bad_requests_get_livys_errors() {
     let (cluster, user) = site(1).await;
     let api = cluster.api(0);
     let script = user.path("jobs/app.py");
@@ -164,7 +164,7 @@ async fn bad_requests_get_livys_errors_and_start_nothing() {
 }
 
 #[tokio::test]
-async fn a_site_without_batches_answers_as_livy_does() {
+async fn empty_list_matches_livy() {
     let cluster = cluster_with(1, "").await;
     let api = cluster.api(0);
     let keyed = Call::post("/batches", r#"{"file": "hdfs:///app.py"}"#);
@@ -192,7 +192,7 @@ async fn a_site_without_batches_answers_as_livy_does() {
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batches_succeed_fail_and_are_deleted_and_their_lines_keep_their_numbers() {
+async fn lifecycle_and_line_numbers() {
     let (cluster, user) = site(1).await;
     let api = cluster.api(0);
     let created = start(&api, &user, "good", 250, 0).await;
@@ -319,7 +319,7 @@ async fn restart(cluster: &mut Cluster, index: usize) {
 
 #[needs(Heavy, Spark, Airflow, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn airflow_does_not_notice_that_the_server_of_its_batch_is_killed() {
+async fn airflow_survives_a_killed_server() {
     let (mut cluster, user) = site(3).await;
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
@@ -406,7 +406,7 @@ async fn flood(api: &Api, call: impl Fn(u32) -> Call, refusals: &Cell<u32>) {
 
 #[needs(Heavy, Spark, Airflow, Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn airflow_runs_its_batch_once_under_overload() {
+async fn airflow_runs_once_under_overload() {
     let user = User::new(&[]);
     let builder = Fixture::servers(1).python(Need::Spark.python());
     let site = ThrottledCluster::start(builder.into_options(), Protocol::Embedded, 150)

@@ -142,7 +142,7 @@ async fn nifi_uses_an_idle_session(api: &Api, conf: &Value) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn zeppelin_hue_and_nifi_get_the_responses_that_they_match() {
+async fn zeppelin_hue_and_nifi() {
     let cluster = cluster_with(1, &format!("{QUICK}{EXACT}")).await;
     let api = cluster.api(0);
     let hue = hue_browses_tables(&api).await;
@@ -170,7 +170,7 @@ async fn zeppelin_hue_and_nifi_get_the_responses_that_they_match() {
 
 #[needs(Heavy, Spark, Sparklyr)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sparklyr_copies_aggregates_and_collects_a_frame() {
+async fn sparklyr_processes_a_frame() {
     let rscript = conda::program(conda::SPARKLYR, "Rscript", &mut |_| ()).unwrap();
     let jars = rscript
         .ancestors()

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 #[needs(Heavy, Spark, Notebook, Kerberos, KerberosPython)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_notebook_logs_in_with_its_ticket() {
+async fn notebook_logs_in_with_ticket() {
     let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
     let builder = Fixture::servers(1)
         .spark(&Need::Spark.python())

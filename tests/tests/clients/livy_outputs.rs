@@ -225,12 +225,12 @@ async fn all_cells(python: &Path) {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cells_have_their_files_and_whole_outputs_on_spark_3() {
+async fn files_and_outputs_on_spark_3() {
     all_cells(&Need::Spark.python()).await;
 }
 
 #[needs(Heavy, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cells_have_their_files_and_whole_outputs_on_spark_4() {
+async fn files_and_outputs_on_spark_4() {
     all_cells(&Need::Spark4.python()).await;
 }

@@ -51,7 +51,7 @@ pub(super) fn has(value: &Value, words: &str) {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_by_name_and_a_failed_start_has_its_cause() {
+async fn bad_requests_and_failed_starts() {
     let cluster = cluster_with(1, "").await;
     let api = cluster.api(0);
     api.create_process_context("plain").await.unwrap();
@@ -171,7 +171,7 @@ async fn a_cancel_keeps_the_session(session: &Session) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
+async fn files_order_and_interpreter_death() {
     let user = User::new(&[]);
     user.write("helper.py", "def add(n): return n + 40");
     user.write("my table.txt", "a table");
@@ -241,7 +241,7 @@ async fn a_session_has_its_files_and_order_and_dies_with_its_interpreter() {
 
 #[needs(Heavy, Spark, Notebook, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_notebook_keeps_its_variables_when_servers_are_killed() {
+async fn notebook_survives_killed_servers() {
     let mut cluster = cluster_with(3, QUICK).await;
     let user = User::new(&[]);
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
@@ -300,7 +300,7 @@ const PROJECT: [(&str, &str); 4] = [
 
 #[needs(Heavy, Spark, Dbt)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dbt_builds_a_seed_a_model_and_a_test() {
+async fn dbt_builds_a_project() {
     let cluster = cluster_with(1, QUICK).await;
     let user = User::new(&[]);
     for folder in ["seeds", "models"] {

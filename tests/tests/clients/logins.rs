@@ -104,7 +104,7 @@ async fn certificates_are_verified_in_both_directions() {
 
 #[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_and_passwords_come_from_files_or_the_environment() {
+async fn credentials_from_files_or_environment() {
     let user = User::new(&[]);
     let file = TokenFile::new();
     let tokens = file.path().display().to_string();

@@ -59,6 +59,6 @@ async fn schemathesis_finds_nothing() {
 
 #[needs(Heavy, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn schemathesis_finds_nothing_in_a_long_run() {
+async fn long_schemathesis_run() {
     schemathesis("--max-examples 100").await;
 }

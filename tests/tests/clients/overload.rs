@@ -168,7 +168,7 @@ async fn the_console_backs_off() {
 
 #[needs(HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn haproxy_stops_repeating_the_requests_of_a_refused_client() {
+async fn haproxy_stops_repeating_refused_requests() {
     let mock = Mock::start(usize::MAX, 1).await;
     let folder = tempfile::tempdir().unwrap();
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();

@@ -9,7 +9,7 @@ use doyen_tests::program::find_doyen;
 
 #[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_call_of_the_client_works() {
+async fn every_client_call_works() {
     let python = Need::Clients.python();
     let cluster = cluster_with(1, "akka.http.server.parsing.max-content-length = 1m").await;
     let user = User::new(&[cluster.url(0)]);
@@ -35,7 +35,7 @@ async fn the_client_runs_an_application() {
 
 #[needs(Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_call_of_python_sjsclient_works() {
+async fn every_sjsclient_call_works() {
     let python = Need::Clients.python();
     // The client cannot choose the engine of an ad-hoc context.
     let cluster = cluster_with(1, "spark.context-settings.doyen.engine = process").await;

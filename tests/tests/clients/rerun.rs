@@ -34,7 +34,7 @@ fn refused(reply: &Reply, status: u16, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_runs_again_with_its_version_and_context_or_not_at_all() {
+async fn same_version_and_context() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     upload(&api, 1).await;
@@ -99,7 +99,7 @@ async fn a_job_runs_again_with_its_version_and_context_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ad_hoc_job_gets_the_same_settings_and_only_for_its_owner() {
+async fn adhoc_job_keeps_settings_and_owner() {
     let server = start_with_tokens("").await;
     let [alice, admin] = ["alice", "admin"].map(|user| server.user(user, &["*"]));
     upload(&alice, 1).await;

@@ -84,7 +84,7 @@ impl ScriptedSpark {
 
 /// Queries, statements and Spark Connect need a context that runs, so they start none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_request_that_starts_a_context_gets_its_first_failure() {
+async fn every_request_gets_first_failure() {
     let site = ScriptedSpark::start().await;
     let api = site.cluster.api(0);
     api.upload_executable("any", "#!/bin/sh\n").await.unwrap();
@@ -128,8 +128,9 @@ async fn every_request_that_starts_a_context_gets_its_first_failure() {
     stop_clean(site.cluster, &[]).await;
 }
 
+/// It is shown, and does not count against the timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_compilation_is_shown_outlives_its_context_and_is_not_timed() {
+async fn compilation_outlives_its_context() {
     let outlives = async |is_killed: bool| {
         let site = ScriptedSpark::start().await;
         let user = User::new(&[site.cluster.url(0)]);
@@ -217,13 +218,13 @@ async fn stops_at_a_second_start(create: impl Fn(&User) -> Started) {
 }
 
 #[tokio::test]
-async fn the_command_line_stops_at_a_second_start() {
+async fn command_stops_at_second_start() {
     stops_at_a_second_start(|user| user.start("contexts create a")).await;
 }
 
 #[needs(Clients)]
 #[tokio::test]
-async fn the_python_client_stops_at_a_second_start() {
+async fn python_stops_at_second_start() {
     let create = |user: &User| {
         let mut python = user.command(&Need::Clients.python());
         python.env("PYTHONPATH", root().join("server/clients/python"));

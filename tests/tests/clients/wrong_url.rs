@@ -58,7 +58,7 @@ async fn resetting(first: u8, greeting: &'static [u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_url_of_anything_but_the_rest_api_gets_one_clear_line() {
+async fn other_services_get_one_line() {
     let ports = ports::free(2).unwrap();
     let ui = ports[0];
     let connect = ports[1];

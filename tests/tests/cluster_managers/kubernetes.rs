@@ -178,7 +178,7 @@ fn path_of(pod: &Value) -> String {
 
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drivers_pod_is_created_once_followed_and_deleted() {
+async fn driver_pod_lifecycle() {
     let site = OnKubernetes::start().await;
     let api = &site.api;
     site.refuse_bad_settings().await;
@@ -207,7 +207,7 @@ async fn a_drivers_pod_is_created_once_followed_and_deleted() {
 
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pod_that_outlives_its_driver_is_deleted() {
+async fn orphaned_pod_is_deleted() {
     let site = OnKubernetes::start().await;
     site.grant_the_books_role().await;
     begin_creation(&site.api, "proxied", &[IMAGE]);
@@ -224,7 +224,7 @@ async fn a_pod_that_outlives_its_driver_is_deleted() {
 /// In client mode the driver runs here, and creates the pods of its executors.
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_waits_for_the_kubelet_to_end_the_old_executors() {
+async fn restart_waits_for_old_executors() {
     let site = OnKubernetes::start().await;
     let api = &site.api;
     let ca = site.kubernetes.ca_file().display().to_string();

@@ -137,7 +137,7 @@ impl OnYarn {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_in_client_mode_kills_the_old_application_first() {
+async fn client_mode_restart_kills_old_application() {
     let site = OnYarn::start().await;
     let settings = [
         ("spark.submit.deployMode", "client"),
@@ -173,7 +173,7 @@ async fn a_restart_in_client_mode_kills_the_old_application_first() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was_killed() {
+async fn killed_submitter_leaves_one_application() {
     let site = OnYarn::start().await;
     let flag = lose_next_answer(site.folder.path());
     let settings = [SECRET, ("spark.yarn.appMasterEnv.DB_PASSWORD", SECRET.1)];
@@ -213,7 +213,7 @@ async fn scala_and_python_jobs_run_in_one_application_although_its_submitter_was
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgotten() {
+async fn only_doyen_restarts_a_driver() {
     let site = OnYarn::start().await;
     let api = &site.api;
     let name = "supervised";
@@ -257,7 +257,7 @@ async fn doyen_and_not_yarn_restarts_a_killed_driver_and_no_application_is_forgo
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_runs_once_in_the_application_master() {
+async fn application_runs_once_in_master() {
     let site = OnYarn::start().await;
     let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let jar = applications::upload_jar(&site.api, &job_api).await.unwrap();

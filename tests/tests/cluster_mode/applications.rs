@@ -54,19 +54,19 @@ async fn applications_run(python: &Path) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_starts_spark_on_a_worker_and_its_exit_code_decides() {
+async fn exit_code_decides_on_worker() {
     applications_run(&Need::Spark.python()).await;
 }
 
 #[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_application_starts_spark_4_on_a_worker() {
+async fn spark_4_on_a_worker() {
     applications_run(&Need::Spark4.python()).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn standard_output_is_exact_on_a_worker() {
+async fn output_is_exact_on_worker() {
     let job_api = JobApi::install(find_doyen(), &Need::Spark.python()).unwrap();
     let site = OnStandalone::start(&Need::Spark.python(), 1, "").await;
     let shell = Shell::of(&site.cluster, &[site.server]);
@@ -77,7 +77,7 @@ async fn standard_output_is_exact_on_a_worker() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_script_on_a_worker_is_told_of_losses() {
+async fn losses_are_reported_on_worker() {
     let site = OnStandalone::start(&Need::Spark.python(), 1, "").await;
     let api = site.api();
     check_left_files(&api, None).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_script_on_a_worker_is_told_of_losses() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn variables_grace_and_supervision_work_on_a_worker() {
+async fn controls_work_on_a_worker() {
     let python = Need::Spark.python();
     let job_api = JobApi::install(find_doyen(), &python).unwrap();
     let site = OnStandalone::start(&python, 1, "").await;

@@ -48,7 +48,7 @@ async fn site(
 /// The stub is also the metadata service, so a driver without a role asks nobody else.
 #[needs(Heavy, Spark, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
+async fn driver_uses_its_workers_role() {
     let python = Need::Spark.python();
     let minio = Minio::start().await.unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -93,7 +93,7 @@ async fn a_driver_uses_the_role_of_its_worker_and_not_that_of_its_server() {
 
 #[needs(Heavy, Spark, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_follows_the_workers_own_file_of_keys_and_takes_the_servers_proxy() {
+async fn workers_keys_and_servers_proxy() {
     let python = Need::Spark.python();
     let minio = Minio::start().await.unwrap();
     let folder = tempfile::tempdir().unwrap();

@@ -20,7 +20,7 @@ fn on_zookeeper(servers: &str) -> String {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whichever_process_is_killed_the_others_end_and_the_context_says_why() {
+async fn any_killed_process_ends_context() {
     let python = Need::Spark.python();
     let zookeeper = start_zookeeper().await;
     let site = OnStandalone::start(&python, 1, &on_zookeeper(&zookeeper.connection_string())).await;
@@ -128,12 +128,12 @@ async fn restarts(python: &Path) {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn doyen_and_not_spark_restarts_a_supervised_context() {
+async fn only_doyen_restarts_supervised_context() {
     restarts(&Need::Spark.python()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_holds_on_spark_4() {
+async fn supervision_on_spark_4() {
     restarts(&Need::Spark4.python()).await;
 }

@@ -125,21 +125,23 @@ async fn executors_end_with_their_attempt(python: &Path, mode: &str) {
     site.stop().await;
 }
 
+/// No task outlives its attempt.
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_task_of_a_silent_driver_outlives_its_attempt_in_client_mode() {
+async fn silent_driver_in_client_mode() {
     executors_end_with_their_attempt(&Need::Spark.python(), "client").await;
 }
 
+/// No task outlives its attempt.
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_task_of_a_silent_driver_outlives_its_attempt_in_cluster_mode() {
+async fn silent_driver_in_cluster_mode() {
     executors_end_with_their_attempt(&Need::Spark.python(), "cluster").await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_without_a_confirmation_goes_on_and_says_so() {
+async fn unconfirmed_restart_warns() {
     let python = Need::Spark.python();
     let site = OnStandalone::start(&python, 1, "").await;
     let api = site.api();

@@ -26,7 +26,7 @@ async fn fails(api: &Api, name: &str, settings: Query<'_>, words: &str) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
+async fn failed_start_has_its_reason() {
     let python = Need::Spark.python();
     let site = OnStandalone::start(&python, 1, IMPATIENT).await;
     let options = "spark.driver.extraJavaOptions";
@@ -70,7 +70,7 @@ async fn a_driver_that_cannot_start_fails_its_context_with_the_reason() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_launch_that_times_out_says_what_it_waited_for() {
+async fn timeout_names_what_was_awaited() {
     let python = Need::Spark.python();
     let extra = "spark.context-settings.forked-jvm-init-timeout = 20s\n";
     let site = OnStandalone::start(&python, 1, extra).await;
@@ -98,7 +98,7 @@ async fn a_launch_that_times_out_says_what_it_waited_for() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
+async fn no_second_application_after_faults() {
     let python = Need::Spark.python();
     let mut site = OnStandalone::start(&python, 2, IMPATIENT).await;
     let proxy = Proxy::start(site.spark.master.rest_address())
@@ -142,7 +142,7 @@ async fn neither_a_lost_answer_nor_a_dead_server_leaves_a_second_application() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn contexts_run_and_start_while_the_active_master_is_replaced() {
+async fn active_master_is_replaced() {
     let python = Need::Spark.python();
     let folder = tempfile::tempdir().unwrap();
     let zookeeper = start_zookeeper().await;
@@ -196,7 +196,7 @@ async fn contexts_run_and_start_while_the_active_master_is_replaced() {
 
 #[needs(Heavy, Spark, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_embedded_store_is_refused_for_workers_on_other_hosts() {
+async fn remote_workers_refuse_embedded_store() {
     let python = Need::Spark.python();
     let network = Network::create(2).unwrap();
     let folder = tempfile::tempdir().unwrap();

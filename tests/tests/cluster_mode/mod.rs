@@ -20,7 +20,7 @@ use support::{OnStandalone, PYTHON_COUNT, has};
 
 #[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
+async fn worker_runs_driver_without_secrets() {
     let python = Need::Spark.python();
     let site = OnStandalone::start(&python, 1, "").await;
     let api = site.api();
@@ -69,7 +69,7 @@ async fn a_worker_runs_the_driver_and_its_python_job_and_sees_no_secret() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_spark_ui_is_reached_through_the_server() {
+async fn spark_ui_through_the_server() {
     let port = ports::free(1).unwrap()[0];
     let settings = format!("doyen.spark-ui.port = {port}");
     let site = OnStandalone::start(&Need::Spark.python(), 1, &settings).await;

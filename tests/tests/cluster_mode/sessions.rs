@@ -9,7 +9,7 @@ use serde_json::json;
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_and_their_files_reach_the_worker() {
+async fn statements_and_files_reach_worker() {
     let python = Need::Spark.python();
     let jar = JobApi::install(find_doyen(), &python)
         .unwrap()

@@ -85,7 +85,7 @@ async fn site(extra: &str) -> (OnStandalone, Detour) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_altered_program_library_or_package_fails_the_launch() {
+async fn altered_file_fails_the_launch() {
     let (site, detour) = site("").await;
     for (name, altered, words) in [
         ("program", &["doyen?"], "the program has another SHA-256"),
@@ -101,7 +101,7 @@ async fn an_altered_program_library_or_package_fails_the_launch() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_a_shared_directory_no_jar_of_doyen_crosses_the_staging_port() {
+async fn shared_directory_bypasses_the_port() {
     let folder = tempfile::tempdir().unwrap();
     let extra = format!("doyen.cluster-mode.jar-dir = {:?}", folder.path());
     let (site, detour) = site(&extra).await;

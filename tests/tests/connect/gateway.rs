@@ -90,7 +90,7 @@ impl MockedGateway {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_user() {
+async fn calls_are_authorized_per_user() {
     let site = MockedGateway::start("").await;
     let al = site.user("al");
     let bo = site.user("bo");
@@ -155,7 +155,7 @@ async fn calls_need_a_login_the_permission_and_the_context_and_are_bound_to_the_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_and_attached_sessions_need_the_right_to_use_a_context_for_as_long_as_they_last() {
+async fn revocation_ends_calls_and_sessions() {
     let site = MockedGateway::start("").await;
     let permissions = ["contexts", "jobs", "spark-connect"];
     let al = site.user("al");
@@ -218,7 +218,7 @@ async fn calls_and_attached_sessions_need_the_right_to_use_a_context_for_as_long
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_messages_and_stalled_clients_reach_no_driver_and_hold_up_nobody() {
+async fn bad_and_stalled_clients_are_isolated() {
     let site = MockedGateway::start(SHORT_TIMES).await;
     let al = site.user("al");
     site.create(&al, "own", &[]).await;
@@ -262,7 +262,7 @@ async fn bad_messages_and_stalled_clients_reach_no_driver_and_hold_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broken_driver_connection_ends_a_call_so_that_clients_retry() {
+async fn broken_driver_connection_is_retryable() {
     let site = MockedGateway::start("").await;
     let al = site.user("al");
     site.create(&al, "own", &[]).await;
@@ -289,8 +289,9 @@ async fn a_broken_driver_connection_ends_a_call_so_that_clients_retry() {
     stop_clean(site.cluster, &["own"]).await;
 }
 
+/// They follow no name to another user's context.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_wait_for_a_start_and_a_restart_and_follow_no_name_to_another_user() {
+async fn clients_wait_for_restarts() {
     let port = ports::free(1).unwrap()[0];
     let one_port = format!("{SHORT_TIMES}doyen.connect.driver-ports = \"{port}-{port}\"\n");
     let site = MockedGateway::start(&one_port).await;
@@ -342,7 +343,7 @@ async fn clients_wait_for_a_start_and_a_restart_and_follow_no_name_to_another_us
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connected_client_keeps_its_context_from_the_idle_timeout() {
+async fn connected_client_prevents_idle_timeout() {
     let site = MockedGateway::start("").await;
     let al = site.user("al");
     let api = site.api(&al);
@@ -372,7 +373,7 @@ async fn a_connected_client_keeps_its_context_from_the_idle_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_that_is_older_than_the_gateway_is_refused_with_the_remedy() {
+async fn older_context_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = mock::options(folder.path(), 1).start().await;
     let api = cluster.api(0);
@@ -392,7 +393,7 @@ async fn a_context_that_is_older_than_the_gateway_is_refused_with_the_remedy() {
 
 #[needs(Heavy, Hosts, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_server_reaches_a_driver_on_another_host() {
+async fn driver_on_another_host() {
     let folder = tempfile::tempdir().unwrap();
     let builder = mock::options(folder.path(), 2).settings("doyen.connect.port = 15002\n");
     let site = doyen_tests::site::Site::start(builder.into_options(), 1, false).await;

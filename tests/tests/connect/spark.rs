@@ -207,24 +207,24 @@ async fn on_a_worker_with_tls(python: PathBuf) {
 
 #[needs(Heavy, Connect, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_of_spark_3_outlives_its_server_and_waits_for_a_restart() {
+async fn spark_3_survives_failover() {
     behind_haproxy(Need::Connect.python()).await;
 }
 
 #[needs(Connect4, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_of_spark_4_outlives_its_server_and_waits_for_a_restart() {
+async fn spark_4_survives_failover() {
     behind_haproxy(Need::Connect4.python()).await;
 }
 
 #[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_of_spark_3_reaches_a_driver_in_cluster_mode_with_tls() {
+async fn spark_3_cluster_mode_tls() {
     on_a_worker_with_tls(Need::Connect.python()).await;
 }
 
 #[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_of_spark_4_reaches_a_driver_in_cluster_mode_with_tls() {
+async fn spark_4_cluster_mode_tls() {
     on_a_worker_with_tls(Need::Connect4.python()).await;
 }

@@ -109,6 +109,6 @@ fn the_peer_hangs_before_tls() {
 
 #[needs(Heavy, Mounts)]
 #[test]
-fn the_request_arrives_after_a_slow_look_up_and_the_peer_hangs() {
+fn slow_lookup_then_hanging_peer() {
     check_all(Step::Response, |names| names.silence_first(true));
 }

@@ -26,9 +26,10 @@ use std::time::Duration;
 const FIRST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const SECOND: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
+/// It is reported, and is not needed to connect again.
 #[needs(Mounts)]
 #[tokio::test]
-async fn a_slow_look_up_is_shared_reported_and_not_needed_to_connect_again() {
+async fn slow_lookup_is_shared() {
     let Some(names) = NameServer::isolate() else {
         return; // Not a skip: it has run in its own namespaces
     };
@@ -48,7 +49,7 @@ async fn a_slow_look_up_is_shared_reported_and_not_needed_to_connect_again() {
 
 #[needs(Heavy, Mounts, MyHostname, Postgres)]
 #[tokio::test]
-async fn postgresql_is_reached_again_while_a_silent_name_server_makes_its_name_unknown() {
+async fn postgresql_reconnects_without_name_server() {
     let Some(names) = NameServer::isolate_with_myhostname() else {
         return; // Not a skip: it has run in its own namespaces
     };
@@ -74,7 +75,7 @@ async fn postgresql_is_reached_again_while_a_silent_name_server_makes_its_name_u
 
 #[needs(Mounts)]
 #[tokio::test]
-async fn doctor_accepts_the_own_name_on_loopback_and_has_a_remedy_for_others() {
+async fn doctor_checks_the_own_name() {
     let Some(names) = NameServer::isolate() else {
         return; // Not a skip: it has run in its own namespaces
     };
@@ -105,7 +106,7 @@ async fn doctor_accepts_the_own_name_on_loopback_and_has_a_remedy_for_others() {
 
 #[needs(Heavy)]
 #[tokio::test]
-async fn a_name_node_that_hangs_keeps_one_connection() {
+async fn hanging_name_node_keeps_one_connection() {
     let peer = HangingPeer::at((FIRST, 0).into());
     let mut options = HdfsOptions::new(&format!("hdfs://{}/doyen", peer.address()));
     options.call_timeout = Duration::from_secs(2);
@@ -135,7 +136,7 @@ async fn is_read(store: &ZooKeeperStore) {
 
 #[needs(Heavy, Mounts, Java)]
 #[tokio::test]
-async fn zookeeper_is_followed_with_slow_name_servers_and_reached_again_without_any() {
+async fn zookeeper_with_failing_name_servers() {
     let options = zookeeper::Options {
         is_secured: true,
         ..Default::default()
@@ -189,7 +190,7 @@ async fn zookeeper_is_followed_with_slow_name_servers_and_reached_again_without_
 
 #[needs(Heavy, Mounts)]
 #[tokio::test]
-async fn servers_and_drivers_start_with_a_slow_name_server_and_fail_over_without_any() {
+async fn failover_without_name_servers() {
     let Some(names) = NameServer::isolate() else {
         return; // Not a skip: it has run in its own namespaces
     };

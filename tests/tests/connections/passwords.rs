@@ -74,7 +74,7 @@ async fn check_login((site, port): (Fixture, u16)) {
 
 #[needs(Heavy, Mounts)]
 #[tokio::test]
-async fn no_password_goes_to_an_old_address() {
+async fn old_address_gets_no_password() {
     let Some(names) = NameServer::isolate() else {
         return; // Not a skip: it has run in its own namespaces
     };

@@ -35,7 +35,7 @@ impl Visitor {
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_shows_its_queue_attempts_and_callback_and_its_context_every_end() {
+async fn attempts_callbacks_and_ends() {
     let cluster = cluster_with(1, ONE_SLOT).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let api = &visitor.api;
@@ -105,7 +105,7 @@ async fn a_job_shows_its_queue_attempts_and_callback_and_its_context_every_end()
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn terminal_output_is_readable_and_a_job_is_found_counted_and_run_again() {
+async fn terminal_output_search_and_rerun() {
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let api = &visitor.api;
@@ -195,7 +195,7 @@ async fn count_and_find_jobs(visitor: &Visitor, started: &str) {
 
 #[needs(Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_files_are_uploaded_found_and_deleted_and_an_upload_shows_its_warning() {
+async fn data_files_and_upload_warnings() {
     let cluster = cluster(1).await;
     let visitor = Visitor::of(cluster.api(0)).await;
     let file = visitor.folder.path().join("prices.csv");
@@ -236,8 +236,9 @@ async fn data_files_are_uploaded_found_and_deleted_and_an_upload_shows_its_warni
     stop_clean(cluster, &[]).await;
 }
 
+/// It stands below the notice of a lost server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn contexts_that_fail_for_one_cause_share_a_notice_below_that_of_a_lost_server() {
+async fn same_failures_share_one_notice() {
     let mut cluster = cluster(2).await;
     let holder = cluster.holder().await.unwrap();
     let api = cluster.api(holder);

@@ -135,7 +135,7 @@ impl Visitor {
 
 #[needs(Heavy, Spark, Browser, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_survives_a_failover_is_renewed_and_ends_at_every_server() {
+async fn login_across_failover_and_renewal() {
     let folder = tempfile::tempdir().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], ports::free(1).unwrap()[0]));
     let console = format!("http://{address}");

@@ -298,21 +298,22 @@ async fn owner_and_guest(python: &Path) {
     stop_clean(cluster, &["etl"]).await;
 }
 
+/// The UI cannot reach the API.
 #[needs(Spark, Browser, Nginx, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn guests_look_and_only_the_owner_kills_in_a_ui_that_cannot_reach_the_api() {
+async fn guests_look_and_owner_kills() {
     owner_and_guest(&Need::Spark.python()).await;
 }
 
 #[needs(Spark4, Browser, Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ui_of_spark_4_works_in_the_sandbox() {
+async fn sandbox_on_spark_4() {
     owner_and_guest(&Need::Spark4.python()).await;
 }
 
 #[needs(Connect4_3, Browser, Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ui_of_spark_4_3_works_in_the_sandbox() {
+async fn sandbox_on_spark_4_3() {
     owner_and_guest(&Need::Connect4_3.python()).await;
 }
 
@@ -361,7 +362,7 @@ async fn failed_batch(visitor: &Visitor) {
 
 #[needs(Heavy, Spark, Browser)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_restart_or_the_end_the_same_links_lead_to_the_history_server() {
+async fn links_lead_to_history_server() {
     let [folder, events] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let port = ports::free(1).unwrap()[0];
     let _history = history_server(folder.path(), events.path(), port);
@@ -414,7 +415,7 @@ async fn after_a_restart_or_the_end_the_same_links_lead_to_the_history_server() 
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_summary_of_10_000_stages_has_the_skewed_and_the_failed_one() {
+async fn summary_of_10_000_stages() {
     let builder = Fixture::servers(1).python(Need::Spark.python());
     let cluster = start(builder).await;
     let api = cluster.api(0);

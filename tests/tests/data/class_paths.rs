@@ -24,7 +24,7 @@ async fn is_refused(api: &Api, uri: &str, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_binary_comes_over_https_from_a_trusted_server_only() {
+async fn https_needs_a_trusted_server() {
     let folder = tempfile::tempdir().unwrap();
     let [trusted, unknown] = ["trusted", "unknown"].map(|name| {
         let authority = Authority::new(folder.path(), name).unwrap();
@@ -58,7 +58,7 @@ async fn a_binary_comes_over_https_from_a_trusted_server_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_uri_that_names_no_server_is_malformed() {
+async fn uri_without_server_is_malformed() {
     let empty = tempfile::tempdir().unwrap();
     let builder = Fixture::servers(1).env("HADOOP_CONF_DIR", empty.path());
     let cluster = builder.start().await;

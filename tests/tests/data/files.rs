@@ -51,7 +51,7 @@ fn objects(cluster: &Cluster) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_outlives_its_server_and_reaches_other_servers_and_jobs() {
+async fn file_outlives_its_server() {
     let mut cluster = cluster(2).await;
     let api = cluster.api(0);
     let other = cluster.api(1);
@@ -88,7 +88,7 @@ async fn a_file_outlives_its_server_and_reaches_other_servers_and_jobs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn concurrent_uploads_get_names_of_their_own_and_a_reset_deletes_them_all() {
+async fn concurrent_uploads_and_reset() {
     let cluster = cluster(2).await;
     let apis = [cluster.api(0), cluster.api(1)];
     let mut names = Vec::new();
@@ -128,7 +128,7 @@ async fn concurrent_uploads_get_names_of_their_own_and_a_reset_deletes_them_all(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_names_are_refused_and_damaged_content_is_never_served_as_whole() {
+async fn bad_names_and_damaged_content() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     for prefix in ["..", "../x", "a/b", "a\\b", "a\nb", &"x".repeat(201)] {

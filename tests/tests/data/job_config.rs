@@ -13,7 +13,7 @@ shared { region = north, password = hunter2 }
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_get_the_listed_roots_below_their_own_configuration_and_nothing_else() {
+async fn jobs_get_only_configured_roots() {
     let cluster = cluster_with(1, SITE).await;
     let api = cluster.api(0);
     let echo = api.upload_executable("echo", "#!/bin/sh\ncat >&3\n").await;
@@ -46,7 +46,7 @@ async fn jobs_get_the_listed_roots_below_their_own_configuration_and_nothing_els
 }
 
 #[test]
-fn bad_settings_are_refused_with_their_key() {
+fn bad_settings_name_their_key() {
     for (key, value, words) in [
         ("doyen.job-config-roots", "[doyen]", "passwords"),
         ("doyen.job-config-roots", "[\"a..b\"]", "expected a path"),

@@ -23,7 +23,7 @@ fn free_address() -> SocketAddr {
 
 #[needs(Heavy, Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_notices_that_the_oldest_server_is_killed() {
+async fn killed_server_goes_unnoticed() {
     kill_the_oldest_behind(async |address, servers, folder| {
         Nginx::start(address, servers, folder).await.unwrap()
     })
@@ -32,7 +32,7 @@ async fn nobody_notices_that_the_oldest_server_is_killed() {
 
 #[needs(Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_post_is_repeated_only_if_it_has_a_key() {
+async fn only_keyed_posts_are_repeated() {
     let posts = Arc::default();
     let servers = [dying(&posts), dying(&posts)];
     let folder = tempfile::tempdir().unwrap();
@@ -86,7 +86,7 @@ async fn keeping_connections() -> (SocketAddr, JoinHandle<()>) {
 
 #[needs(Heavy, NewNginx)]
 #[tokio::test]
-async fn no_request_waits_on_an_old_connection_to_a_silent_host() {
+async fn silent_host_delays_no_request() {
     let (healthy, _task) = keeping_connections().await;
     let (dying, task) = keeping_connections().await;
     let servers = [healthy, dying];
@@ -137,9 +137,10 @@ async fn refusing(requests: Arc<AtomicUsize>) -> SocketAddr {
     address
 }
 
+/// They mark no server down, and an overload is not multiplied.
 #[needs(Nginx)]
 #[tokio::test]
-async fn refusals_mark_no_server_down_and_an_overload_is_not_multiplied() {
+async fn refusals_and_overload_are_contained() {
     let requests = Arc::new(AtomicUsize::new(0));
     let servers = [
         refusing(requests.clone()).await,
@@ -171,7 +172,7 @@ async fn refusals_mark_no_server_down_and_an_overload_is_not_multiplied() {
 
 #[needs(Nginx)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_logins_and_uploads_pass_while_a_server_is_down() {
+async fn large_requests_with_server_down() {
     let address = free_address();
     let console = format!("http://{address}");
     let provider = Provider::start(Vendor::Entra, &console).await;

@@ -256,7 +256,7 @@ impl Intruder {
 
 #[needs(Root, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_with_its_drivers_credential_reaches_nothing_of_a_neighbour() {
+async fn stolen_credential_reaches_no_neighbour() {
     let database = Postgres::start().await.unwrap();
     let url = database.url(database.port);
     let folder = tempfile::tempdir().unwrap();

@@ -48,7 +48,7 @@ async fn until_not_at(cluster: &Cluster, left: Option<usize>) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_driver_leaves_a_server_that_dies_stops_or_hangs() {
+async fn idle_driver_leaves_failed_server() {
     let mut cluster = site(3, "60s").await;
     let driver = drivers(&cluster);
     for fault in [Fault::Kill, Fault::Terminate, Fault::Stop] {
@@ -69,7 +69,7 @@ async fn an_idle_driver_leaves_a_server_that_dies_stops_or_hangs() {
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_idle_driver_moves_and_stores_its_log() {
+async fn long_idle_driver_stores_log() {
     let mut cluster = site(3, "60s").await;
     let used = until_not_at(&cluster, None).await;
     // Heartbeats and polls slow down after 10 s (E21).
@@ -97,7 +97,7 @@ async fn a_long_idle_driver_moves_and_stores_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_ends_while_no_server_runs_and_its_result_waits() {
+async fn result_waits_for_a_server() {
     let mut cluster = site(1, "10m").await;
     let driver = drivers(&cluster);
     let [go, runs] = ["go", "runs"].map(|name| cluster.path().join(name));
@@ -128,7 +128,7 @@ async fn a_job_ends_while_no_server_runs_and_its_result_waits() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_job_is_to_be_repeated_while_the_binary_store_is_down() {
+async fn large_job_during_binary_store_outage() {
     let mut store = Postgres::start().await.unwrap();
     let url = store.url(store.port);
     let site =

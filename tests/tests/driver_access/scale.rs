@@ -14,7 +14,7 @@ const AT_ONCE: usize = 4;
 
 #[needs(Heavy, Postgres, Optimised)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server() {
+async fn five_hundred_contexts_on_postgresql() {
     let database = Postgres::start().await.unwrap();
     // So many idle drivers of a debug build take all of two cores.
     let mut cluster = Fixture::servers_of(&Need::Optimised.find_program().unwrap(), 3)
@@ -57,7 +57,7 @@ async fn five_hundred_contexts_run_on_a_default_postgresql_and_outlive_a_server(
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_contexts_restart_after_their_drivers_died_with_the_server() {
+async fn hundred_contexts_restart_together() {
     let mut cluster = cluster_with(1, THROUGH_SERVERS).await;
     let api = cluster.api(0);
     let names: Vec<_> = (0..100).map(|number| format!("c{number}")).collect();

@@ -4,7 +4,7 @@ use super::THROUGH_SERVERS;
 use doyen_tests::fixtures::{cluster_with, stop_clean};
 
 #[tokio::test]
-async fn a_request_sets_only_what_the_submission_does_not_act_on() {
+async fn request_cannot_steer_the_submission() {
     // Without Spark, a request that is accepted fails at its launch.
     let site = format!(
         "{THROUGH_SERVERS}doyen.locks.default.fixed {{ \"spark.submit.deployMode\" = cluster }}\n\

@@ -57,7 +57,7 @@ async fn follow(part: &str, python: Option<&Path>, variables: &[(&str, &OsStr)])
 }
 
 #[test]
-fn every_block_is_run_or_has_a_reason() {
+fn every_block_runs_or_is_excused() {
     pages(&["audit"]);
 }
 

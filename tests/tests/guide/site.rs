@@ -79,7 +79,7 @@ impl Lab {
 
 #[needs(Heavy, Spark, Hosts, Mounts, Postgres, Curl, OpenSsl, Promtool)]
 #[tokio::test]
-async fn an_operator_secures_monitors_and_backs_up_a_site() {
+async fn secure_monitor_and_back_up() {
     jvm::JobApi::without_archive(find_doyen(), &Need::Spark.python()).unwrap();
     let lab = Lab::start().await;
     let folder = lab.folder.path();

@@ -257,7 +257,7 @@ fn assert_none_failed(samples: &[Sample]) {
 
 #[needs(Heavy, Spark, Hosts, HaProxy, Monit)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn contexts_and_jobs_outlive_servers_and_their_own_host() {
+async fn contexts_outlive_servers_and_hosts() {
     let begun = Instant::now();
     let now = |what: &str| eprintln!("{:5.1} s: {what}", begun.elapsed().as_secs_f64());
     let mut scene = Scene::start().await;

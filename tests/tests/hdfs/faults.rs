@@ -23,7 +23,7 @@ const SOON: Duration = Duration::from_secs(120);
 /// One HDFS for all: a new one takes ten seconds.
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_bears_what_fails_with_one_name_node() {
+async fn single_name_node() {
     let mut servers = servers(2, false).await;
     let store = store(&servers, "/faults");
     keep(&store, "first").await;
@@ -41,11 +41,14 @@ async fn it_bears_what_fails_with_one_name_node() {
     back(&store, &["first", "waited", "hung", "after"]).await;
 }
 
+
+/// What was stored is readable in full at once.
+///
 /// This HDFS closes a file before a DataNode has told of its last block (`num-committed-allowed`), and
 /// until then readers are given the file without that block.
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_stored_is_whole_at_once_though_data_nodes_report_late() {
+async fn late_data_node_reports() {
     let mut servers = servers(1, false).await;
     servers.kill(Node::Data(0)).unwrap();
     let late = ["dfs.blockreport.incremental.intervalMsec=1000"];
@@ -318,7 +321,7 @@ async fn the_last_data_node_may_die_and_a_full_one_is_told(
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_follows_the_active_one_of_two_name_nodes() {
+async fn two_name_nodes() {
     let mut servers = servers(1, true).await;
     let store = store(&servers, "/pair");
     keep(&store, "first").await;

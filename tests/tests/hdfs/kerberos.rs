@@ -96,7 +96,7 @@ impl Secured {
 
 #[needs(Java, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_and_drivers_are_who_their_keytab_says() {
+async fn keytab_identifies_servers_and_drivers() {
     let mut secured = Secured::start().await;
     secured.wrong_logins_are_told();
     let address = secured.hdfs.url().trim_start_matches("hdfs://").parse();
@@ -174,7 +174,7 @@ class RoundTrip(SparkJob):
 
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spark_job_reads_and_writes_the_secured_hdfs_with_the_servers_keytab() {
+async fn spark_job_uses_servers_keytab() {
     let python = Need::Spark.python();
     let secured = Secured::start().await;
     let seconds = SPARK_SOON.as_secs();

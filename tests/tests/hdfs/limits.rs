@@ -30,7 +30,7 @@ async fn with_small_folders() -> Hdfs {
 
 #[needs(Heavy, Java)]
 #[tokio::test]
-async fn objects_are_stored_found_and_deleted_beyond_the_limit_of_a_folder() {
+async fn more_objects_than_a_folder_holds() {
     let hdfs = with_small_folders().await;
     let one = store(&hdfs, "/full");
     let other = store(&hdfs, "/full");

@@ -16,7 +16,7 @@ const HELD: Duration = Duration::from_secs(15);
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_share_binaries_in_hdfs_and_wait_for_it() {
+async fn servers_share_binaries_and_wait() {
     let mut hdfs = support::servers(1, false).await;
     let builder = Fixture::servers(2).hdfs(&hdfs);
     let (builder, _files) = name_it_by_a_variable(&hdfs, builder);
@@ -112,7 +112,7 @@ async fn upload_late(api: &Api) {
 
 #[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_is_not_ready_in_an_encryption_zone() {
+async fn encryption_zone_is_not_ready() {
     let mut hdfs = support::servers(1, false).await;
     hdfs.create_zone("/jobserver").await.unwrap();
     let mut cluster = Fixture::servers(1).hdfs(&hdfs).prepare();

@@ -100,7 +100,7 @@ fn log_application_names(server: &Postgres) {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_site_moves_within_its_database_whose_old_tables_stay_as_they_are() {
+async fn move_within_one_database() {
     let server = Postgres::start().await.unwrap();
     let (client, connection) = tokio_postgres::connect(&server.url(server.port), NoTls)
         .await

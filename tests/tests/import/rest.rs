@@ -77,7 +77,7 @@ fn responses() -> BTreeMap<String, (u16, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_come_through_the_interface_and_binaries_from_the_cache() {
+async fn jobs_and_cached_binaries() {
     let url = serve(responses()).await;
     let cluster = cluster(1).await;
     let cache = tempfile::tempdir().unwrap();

@@ -236,7 +236,7 @@ async fn check_later_runs_catch_up(cluster: &Cluster, site: &OldSite, old: &str)
 /// Doyen's records lie beside spark-jobserver's, as when its configuration is reused.
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worn_site_is_imported_unchanged_and_a_second_run_adds_what_is_new() {
+async fn second_run_adds_new_records() {
     let site = OldSite::start().await;
     site.age().await;
     let cluster = Fixture::servers(1)
@@ -319,7 +319,7 @@ async fn serve_results_from_memory() -> String {
 /// Release 0.11.1 stores no results, and with `context-per-jvm = false` no contexts.
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_release_keeps_in_memory_is_reported_and_then_taken_from_its_server() {
+async fn in_memory_results_are_fetched() {
     let site = OldSite::start().await;
     let cluster = cluster(1).await;
     for number in 2..=7 {
@@ -398,7 +398,7 @@ async fn check_objects_arrive(site: &OldSite, dir: &str, more: &str) {
 
 #[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn binaries_and_results_are_read_from_hdfs_which_gets_no_new_file() {
+async fn binaries_and_results_from_hdfs() {
     let site = OldSite::start().await;
     let hdfs = hdfs::Hdfs::start(hdfs::Options::default(), &mut |_| ())
         .await
@@ -415,7 +415,7 @@ async fn binaries_and_results_are_read_from_hdfs_which_gets_no_new_file() {
 
 #[needs(Heavy, Java, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn binaries_and_results_are_read_from_s3() {
+async fn binaries_and_results_from_s3() {
     let site = OldSite::start().await;
     let minio = Minio::start().await.unwrap();
     let client = AmazonS3Builder::new()

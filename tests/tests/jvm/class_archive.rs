@@ -145,7 +145,7 @@ async fn interrupt_the_servers_training(site: &mut ArchiveServer) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn classes_come_from_the_archive_and_a_damaged_one_is_harmless() {
+async fn used_unless_damaged() {
     let mut site = ArchiveServer::start(&Spark::three()).await;
     assert!(site.doctor().contains("not in use"));
     interrupt_the_servers_training(&mut site).await;

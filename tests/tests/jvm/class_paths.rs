@@ -303,7 +303,7 @@ async fn on_a_cluster(spark: Spark) {
 
 #[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_job_gets_its_own_files_and_no_old_code() {
+async fn job_gets_only_its_files() {
     let spark = Spark::three();
     let cluster = server(&spark).await;
     let probes = Probes::create(&spark, &cluster, &[]).await;
@@ -313,18 +313,18 @@ async fn a_job_gets_its_own_files_and_no_old_code() {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn also_in_sql_with_a_local_master() {
+async fn sql_with_a_local_master() {
     locally(Spark::three()).await;
 }
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn also_on_a_standalone_cluster() {
+async fn on_a_standalone_cluster() {
     on_a_cluster(Spark::three()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn also_on_a_standalone_cluster_of_spark_4() {
+async fn on_standalone_spark_4() {
     on_a_cluster(Spark::four()).await;
 }

@@ -21,7 +21,7 @@ class Lines:
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scala_and_python_jobs_read_a_data_file_with_spark() {
+async fn spark_reads_a_data_file() {
     let spark = Spark::three();
     let builder = spark
         .options(1)

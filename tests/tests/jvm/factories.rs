@@ -20,7 +20,7 @@ const JOBS: [(&str, (&str, &str)); 6] = [
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_factory_of_the_site_makes_its_own_context() {
+async fn custom_factory_makes_its_context() {
     let spark = Spark::three();
     let cluster = spark.server().await;
     let factory = ("context-factory", "trials.TaggedFactory");
@@ -91,7 +91,7 @@ async fn check_session_factory(spark: &Spark) -> Fixture {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn factories_that_were_compiled_for_spark_jobserver_keep_their_members() {
+async fn spark_jobserver_factories_keep_members() {
     let cluster = check_session_factory(&Spark::three()).await;
     let context = create_with(&cluster, "site.JavaSession").await;
     let conf = context.config().await["sparkConf"].take();
@@ -107,7 +107,7 @@ async fn factories_that_were_compiled_for_spark_jobserver_keep_their_members() {
 
 #[needs(Heavy, Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_factory_has_the_same_members_on_spark_4() {
+async fn session_factory_on_spark_4() {
     stop_clean(check_session_factory(&Spark::four()).await, &[]).await;
 }
 
@@ -124,7 +124,7 @@ class Job:
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_python_factory_of_the_site_works_or_is_told_what_does_not() {
+async fn custom_python_factory() {
     let cluster = server_with_factories(&Spark::three()).await;
     let api = cluster.api(0);
     let uploaded = api.upload("job", "text/x-python", PYTHON_REPORT).await;
@@ -163,7 +163,7 @@ async fn a_python_factory_of_the_site_works_or_is_told_what_does_not() {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_built_in_factory_admits_its_own_kind_only() {
+async fn factories_admit_only_their_kind() {
     let spark = Spark::three();
     let cluster = spark.server().await;
     let config = json!({"input": {"strings": ["a"]}, "sql": "SELECT 1"});
@@ -193,7 +193,7 @@ async fn each_built_in_factory_admits_its_own_kind_only() {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn session_factories_have_hive_and_its_tables_outlive_the_context() {
+async fn hive_tables_outlive_the_context() {
     let spark = Spark::three();
     let cluster = spark.server().await;
     let factory = [(
@@ -219,9 +219,10 @@ async fn session_factories_have_hive_and_its_tables_outlive_the_context() {
     stop_clean(cluster, &[]).await;
 }
 
+/// A jar of the wrong Scala is named.
 #[needs(Spark, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_server_runs_both_sparks_and_names_a_jar_of_the_wrong_scala() {
+async fn two_sparks_on_one_server() {
     let three = Spark::three();
     let four = Spark::four();
     let cluster = three.server().await;

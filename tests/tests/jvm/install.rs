@@ -6,7 +6,7 @@ use serde_json::json;
 
 #[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn python_jobs_need_no_installation_and_jvm_jobs_name_the_command() {
+async fn only_jvm_jobs_need_installation() {
     let spark = Spark::three();
     let cluster = spark.server().await;
     let empty = tempfile::tempdir().unwrap();
@@ -30,7 +30,7 @@ async fn python_jobs_need_no_installation_and_jvm_jobs_name_the_command() {
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jvm_jobs_need_no_python_and_run_in_an_ad_hoc_context() {
+async fn jvm_jobs_need_no_python() {
     let spark = Spark::three();
     let builder = spark
         .options(1)
@@ -62,7 +62,7 @@ async fn jvm_jobs_need_no_python_and_run_in_an_ad_hoc_context() {
 
 #[needs(Spark)]
 #[test]
-fn a_mirror_that_serves_other_bytes_is_refused() {
+fn wrong_mirror_content_is_refused() {
     let spark = Spark::three();
     let folder = tempfile::tempdir().unwrap();
     let served = folder.path().join("com/typesafe/config/1.4.1");

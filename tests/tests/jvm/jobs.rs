@@ -7,13 +7,13 @@ use serde_json::json;
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_context_runs_every_kind_of_job_and_survives_bad_ones() {
+async fn every_kind_in_one_context() {
     all(&Spark::three()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_sources_run_on_spark_4() {
+async fn same_sources_on_spark_4() {
     all(&Spark::four()).await;
 }
 

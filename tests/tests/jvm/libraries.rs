@@ -109,7 +109,7 @@ impl LibraryContext {
 /// is upgraded.
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn python_reads_the_delta_and_iceberg_tables_that_scala_writes() {
+async fn delta_and_iceberg_across_languages() {
     let folder = tempfile::tempdir().unwrap();
     let delta_catalog = "org.apache.spark.sql.delta.catalog.DeltaCatalog";
     let site = LibraryContext::start(&[

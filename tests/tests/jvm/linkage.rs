@@ -8,7 +8,7 @@ use std::process::Command;
 
 #[needs(Spark, Jdk)]
 #[test]
-fn compiled_jobs_find_every_member_that_they_link_against() {
+fn compiled_jobs_find_every_member() {
     let spark = Spark::three();
     let mut types: Vec<(Vec<&str>, BTreeSet<String>)> = Vec::new();
     for line in include_str!("linkage.txt").lines() {

@@ -25,7 +25,7 @@ class Listeners:
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_local_context_of_a_server_on_loopback_listens_on_loopback_only() {
+async fn local_context_listens_on_loopback() {
     let spark = Spark::three();
     let cluster = spark.options(1).start().await;
     let upload = Call::post("/binaries/ports", LISTENERS);

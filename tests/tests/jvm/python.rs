@@ -37,13 +37,13 @@ fn zip(name: &str, text: &str) -> Vec<u8> {
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn python_jobs_come_in_every_form_and_harm_no_neighbour() {
+async fn every_form_on_spark_3() {
     all(Spark::three()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn so_do_those_on_spark_4() {
+async fn every_form_on_spark_4() {
     all(Spark::four()).await;
 }
 

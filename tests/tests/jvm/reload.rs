@@ -131,25 +131,25 @@ async fn with_a_local_master_and_kryo() {
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_a_local_master_of_spark_4() {
+async fn local_master_on_spark_4() {
     locally(Spark::four(), "Java").await;
 }
 
 #[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_standalone_cluster_whose_server_is_killed() {
+async fn standalone_cluster_with_killed_server() {
     on_a_standalone_cluster(Spark::three()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_standalone_cluster_of_spark_4() {
+async fn standalone_cluster_on_spark_4() {
     on_a_standalone_cluster(Spark::four()).await;
 }
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metaspace_and_threads_level_off_over_300_uploads() {
+async fn no_leak_over_300_uploads() {
     let spark = Spark::three();
     let cluster = spark.server().await;
     let context = Context::create(&cluster, "uploads", &[]).await;

@@ -19,7 +19,7 @@ class Job:
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_start_again_in_a_new_jvm_and_know_their_attempt() {
+async fn jobs_restart_in_new_jvm() {
     let spark = Spark::three();
     let cluster = spark.server().await;
     let supervise = [("launcher.spark.driver.supervise", "true")];

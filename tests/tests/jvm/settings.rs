@@ -27,7 +27,7 @@ class Reads:
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn explicit_settings_beat_sparks_files_which_beat_the_defaults() {
+async fn explicit_beats_files_beats_defaults() {
     let spark = Spark::three();
     let site = tempfile::tempdir().unwrap();
     let folder = text(site.path());
@@ -107,7 +107,7 @@ fn command_lines(cluster: &Cluster) -> String {
 
 #[needs(Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn spark_gets_keys_that_are_prefixes_and_its_defaults_in_utf_16() {
+async fn prefix_keys_and_utf_16() {
     let spark = Spark::three();
     let site = tempfile::tempdir().unwrap();
     let defaults =

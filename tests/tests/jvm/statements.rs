@@ -261,7 +261,7 @@ async fn all_languages(context: &Context) {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_share_variables_and_a_lost_session_says_so() {
+async fn shared_variables_and_lost_session() {
     let cluster = Spark::three().server().await;
     let restarts = [("doyen.restart.policy", "on-failure")];
     let context = &Context::create(&cluster, "notes", &restarts).await;
@@ -303,7 +303,7 @@ async fn statements_share_variables_and_a_lost_session_says_so() {
 
 #[needs(Heavy, Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_run_on_the_executors_of_spark_4() {
+async fn executors_of_spark_4() {
     let spark = Spark::four();
     let folder = tempfile::tempdir().unwrap();
     let workers = Standalone::start(&spark.python, &Host::local(), folder.path()).await;

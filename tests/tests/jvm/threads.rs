@@ -11,13 +11,13 @@ const ACTS: &str = "com.logs.jobs.Acts";
 
 #[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kills_and_logs_follow_a_jobs_threads_and_wheels_are_unpacked() {
+async fn kills_and_logs_follow_threads() {
     all(&Spark::three()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn so_they_do_on_spark_4() {
+async fn threads_on_spark_4() {
     all(&Spark::four()).await;
 }
 

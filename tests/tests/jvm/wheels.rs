@@ -149,13 +149,13 @@ pub(super) async fn bad_ones_are_refused(context: &Context) {
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numpy_runs_from_its_wheel_on_a_standalone_worker() {
+async fn numpy_on_a_standalone_worker() {
     on_a_standalone_worker(&Spark::three()).await;
 }
 
 #[needs(Spark4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn so_it_does_on_spark_4() {
+async fn numpy_on_spark_4() {
     on_a_standalone_worker(&Spark::four()).await;
 }
 

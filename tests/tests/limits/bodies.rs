@@ -17,7 +17,7 @@ fn ticks(site: &SmallServer) -> [u64; 2] {
 }
 
 #[tokio::test]
-async fn sixty_thousand_settings_are_refused_without_the_thread_of_core() {
+async fn many_settings_spare_core_thread() {
     let site = SmallServer::start("").await;
     let conf: Map<_, _> = (0..60_000)
         .map(|n| (format!("key{n}"), json!("v")))
@@ -40,7 +40,7 @@ async fn sixty_thousand_settings_are_refused_without_the_thread_of_core() {
 }
 
 #[tokio::test]
-async fn trees_count_against_the_budget_and_every_share_returns() {
+async fn trees_count_against_the_budget() {
     let site = SmallServer::start("doyen.request-memory = 40m").await;
     let doubled = (1..18).map(|n| format!("a{n} = [${{a{0}}}, ${{a{0}}}]\n", n - 1));
     let doubled = format!("a0 = 1\n{}", doubled.collect::<String>());
@@ -71,7 +71,7 @@ async fn trees_count_against_the_budget_and_every_share_returns() {
 }
 
 #[tokio::test]
-async fn the_default_budget_follows_the_limit_of_the_process() {
+async fn default_budget_follows_process_limit() {
     let folder = tempfile::tempdir().unwrap();
     let [source, limited] = ["source", "doyen"].map(|name| folder.path().join(name));
     std::fs::write(
@@ -93,7 +93,7 @@ async fn the_default_budget_follows_the_limit_of_the_process() {
 }
 
 #[tokio::test]
-async fn a_form_with_a_file_is_refused_with_the_remedy() {
+async fn multipart_form_is_refused() {
     let site = SmallServer::start("").await;
     let form = "--b\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n1,2\r\n--b--\r\n";
     for path in [

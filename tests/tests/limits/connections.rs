@@ -26,7 +26,7 @@ pub(super) async fn status(stream: &mut TcpStream) -> u16 {
 }
 
 #[tokio::test]
-async fn idle_connections_give_way_to_probes_and_a_follower_stays() {
+async fn idle_connections_yield_to_probes() {
     allow_connections();
     let site = SmallServer::start(PATIENT).await;
     let mut follower = site.stall("GET /events", 0).await;
@@ -47,7 +47,7 @@ async fn idle_connections_give_way_to_probes_and_a_follower_stays() {
 }
 
 #[tokio::test]
-async fn one_user_cannot_take_all_open_requests_or_followers() {
+async fn one_user_cannot_take_all() {
     allow_connections();
     let site = SmallServer::start(&format!("{PATIENT}doyen.max-followers = 8")).await;
     let mut open = Vec::new();

@@ -51,7 +51,7 @@ pub(super) async fn query(site: &SmallServer) -> String {
 
 #[needs(Spark)]
 #[tokio::test]
-async fn a_long_log_of_a_batch_arrives_whole() {
+async fn long_batch_log_arrives_whole() {
     let site = SmallServer::with_spark("").await;
     batch_with_log(&site, 20_000).await;
     let read = async |query: &str| {
@@ -75,7 +75,7 @@ async fn a_long_log_of_a_batch_arrives_whole() {
 
 #[needs(Spark)]
 #[tokio::test]
-async fn long_statements_and_large_outputs_arrive_whole_and_in_order() {
+async fn large_statements_arrive_in_order() {
     let site = SmallServer::with_spark("").await;
     let session = Session::create(&site.alice, &json!({})).await.unwrap();
     let text = "\"é\"\n".repeat(300_000);
@@ -106,7 +106,7 @@ async fn long_statements_and_large_outputs_arrive_whole_and_in_order() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test]
-async fn a_statement_has_50_mib_and_stalled_readers_of_rows_leave_room_for_others() {
+async fn stalled_readers_leave_room() {
     let site = SmallServer::with_spark("doyen.request-memory = 160m").await;
     let rows = format!("/jobs/{}/rows?format=arrow", query(&site).await);
     let session = Session::create(&site.alice, &json!({"conf": {"doyen.context": "sql"}}))

@@ -203,7 +203,7 @@ async fn every_route_has_a_row() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_largest_requests_of_every_route_fit_into_256_mib() {
+async fn largest_requests_fit_256_mib() {
     let site = SmallServer::with_spark(SETTINGS).await;
     let objects = objects(&site).await;
     let epoch = site.bob.cluster().await.unwrap().epoch;

@@ -45,7 +45,7 @@ async fn start(tokens: &TokenFile) -> (ThrottledCluster, [Client; 2]) {
 }
 
 #[tokio::test]
-async fn a_users_long_lists_take_turns_and_leave_the_store_to_others() {
+async fn long_lists_take_turns() {
     let tokens = TokenFile::new();
     let (_site, [alice, bob]) = start(&tokens).await;
     let list = async |client: &Client| {
@@ -64,7 +64,7 @@ async fn a_users_long_lists_take_turns_and_leave_the_store_to_others() {
 }
 
 #[tokio::test]
-async fn a_flood_is_served_in_part_and_its_neighbour_in_full() {
+async fn flood_spares_its_neighbour() {
     let tokens = TokenFile::new();
     let (site, [alice, bob]) = start(&tokens).await;
     let since = now_ms();

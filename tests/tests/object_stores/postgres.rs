@@ -60,7 +60,7 @@ async fn it_passes_the_conformance_suite() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_survives_a_lost_connection_and_notices_lost_chunks() {
+async fn lost_connection_and_lost_chunks() {
     let server = server().await;
     let server = Arc::new(server);
     let store = store(&server);
@@ -103,7 +103,7 @@ async fn an_upload_survives_a_lost_connection_and_notices_lost_chunks() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_database_serves_a_cluster_with_the_sql_classes_of_spark_jobserver() {
+async fn spark_jobserver_sql_classes_work() {
     let server = server().await;
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into())
         .await

@@ -42,7 +42,7 @@ async fn it_passes_the_conformance_suite() {
 
 #[needs(Minio)]
 #[tokio::test]
-async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
+async fn uploads_are_whole_or_absent() {
     let server = Minio::start().await.unwrap();
     let one = store(&server, BUCKET);
     let other = store(&server, BUCKET);
@@ -94,7 +94,7 @@ async fn uploads_are_whole_or_absent_and_errors_name_the_remedy() {
 
 #[needs(Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see() {
+async fn environment_keys_hidden_from_jobs() {
     let server = Minio::start().await.unwrap();
     let proxy = Proxy::start(server.address).await.unwrap();
     let builder = Fixture::servers(2).settings(format!(
@@ -122,7 +122,7 @@ async fn servers_and_drivers_use_keys_from_the_environment_which_jobs_do_not_see
 
 #[needs(Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drivers_take_the_servers_proxy_whose_password_nobody_sees() {
+async fn drivers_use_the_servers_proxy() {
     let server = Minio::start().await.unwrap();
     // MinIO accepts requests that are meant for a proxy.
     let proxy = Proxy::start(server.address).await.unwrap();
@@ -147,7 +147,7 @@ async fn drivers_take_the_servers_proxy_whose_password_nobody_sees() {
 
 #[needs(Heavy, Minio)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_upload_outlasts_the_read_timeout_and_one_that_hangs_fails() {
+async fn slow_and_hanging_uploads() {
     let server = Minio::start().await.unwrap();
     let upload = async |name: &str, way: Way| {
         let proxy = Proxy::start(server.address).await.unwrap();

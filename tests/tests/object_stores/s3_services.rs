@@ -74,8 +74,9 @@ fn conditions(if_none_match: u16, if_match: u16) -> impl Fn(&Parts) -> Refusal +
     }
 }
 
+/// The first makes a server not ready, and the second is reported.
 #[tokio::test]
-async fn a_service_that_refuses_conditions_is_not_ready_and_one_that_ignores_them_is_reported() {
+async fn refused_or_ignored_conditions() {
     let refuses = async {
         let (store, _keys) = bucket("refuses", "", conditions(501, 501)).await;
         let probed = probe(&store, Some("must support conditional writes"));
@@ -128,7 +129,7 @@ fn policy(kind: &'static str, key: Option<&'static str>) -> impl Fn(&Parts) -> R
 }
 
 #[tokio::test]
-async fn every_write_requests_the_encryption_that_a_policy_demands() {
+async fn every_write_requests_encryption() {
     let (store, _keys) = bucket("jobs", "", policy("AES256", None)).await;
     probe(&store, Some("set doyen.s3.encryption")).await;
     let no_reads = |head: &Parts| (head.method == "GET").then_some((403, ""));

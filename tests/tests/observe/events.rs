@@ -23,7 +23,7 @@ async fn run_quick(api: &Api) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transitions_reach_the_subscribers_of_another_server_once_and_filtered() {
+async fn transitions_reach_other_servers_once() {
     let cluster = prepared(2, "").await;
     let api = cluster.api(0);
     let other = cluster.api(1);
@@ -70,7 +70,7 @@ async fn transitions_reach_the_subscribers_of_another_server_once_and_filtered()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cursor_leads_through_all_jobs_at_any_server_while_new_ones_come() {
+async fn cursor_pages_through_all_jobs() {
     let cluster = prepared(2, "").await;
     let api = cluster.api(0);
     let mut expected = vec![start_script(&cluster, "waits", "gate a").await];

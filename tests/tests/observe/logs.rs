@@ -8,7 +8,7 @@ use doyen_tests::{procfs, wait};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_is_read_in_parts_at_any_server_after_its_driver_and_its_files_are_gone() {
+async fn log_outlives_its_driver() {
     let cluster = prepared(2, "").await;
     let api = cluster.api(0);
     let other = cluster.api(1);
@@ -64,7 +64,7 @@ async fn a_log_is_read_in_parts_at_any_server_after_its_driver_and_its_files_are
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_outlasts_the_request_timeout_and_resumes_elsewhere_when_its_server_stops() {
+async fn follower_resumes_at_another_server() {
     let mut cluster = prepared(2, "").await;
     cluster.stop(1).await.unwrap();
     let config = &cluster.server(1).config;
@@ -102,7 +102,7 @@ async fn a_follower_outlasts_the_request_timeout_and_resumes_elsewhere_when_its_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gibibyte_of_output_with_a_stalled_follower_is_bounded_in_store_and_server() {
+async fn huge_output_with_stalled_follower() {
     let extra = "doyen.max-log-size = 2m\nakka.http.server.idle-timeout = 600s";
     let cluster = prepared(1, extra).await;
     let api = cluster.api(0);
@@ -149,7 +149,7 @@ async fn a_gibibyte_of_output_with_a_stalled_follower_is_bounded_in_store_and_se
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_of_a_killed_driver_keeps_what_was_stored_and_says_that_its_end_may_be_lost() {
+async fn killed_driver_marks_lost_end() {
     let cluster = prepared(1, "").await;
     let api = cluster.api(0);
     let job = start_script(&cluster, "waits", "echo stored; gate never").await;
@@ -168,7 +168,7 @@ async fn the_log_of_a_killed_driver_keeps_what_was_stored_and_says_that_its_end_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_an_application_waits_for_its_output_while_the_store_is_away() {
+async fn end_waits_for_stored_output() {
     let cluster = prepared(1, "").await;
     let api = cluster.api(0);
     let gate = cluster.path().join("gate-a");
@@ -198,7 +198,7 @@ async fn the_end_of_an_application_waits_for_its_output_while_the_store_is_away(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_of_a_restarted_job_holds_both_attempts() {
+async fn restarted_job_keeps_both_attempts() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     let settings = [

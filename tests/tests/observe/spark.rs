@@ -69,7 +69,7 @@ async fn wait_listed(api: &Api, names: &[&str]) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn progress_and_named_objects_are_seen_and_an_object_is_dropped_at_another_server() {
+async fn progress_and_named_objects() {
     let cluster = cluster_with(2, "spark.context-settings.context-init-timeout = 300s").await;
     let api = cluster.api(0);
     let other = cluster.api(1);

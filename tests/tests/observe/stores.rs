@@ -64,7 +64,7 @@ async fn live_jobs_are_listed_among_many_contexts(cluster: Fixture) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn live_jobs_are_listed_among_many_contexts_of_the_embedded_store() {
+async fn live_jobs_among_many_contexts() {
     let cluster = Fixture::servers(1).start().await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
     live_jobs_are_listed_among_many_contexts(cluster).await;

@@ -114,7 +114,7 @@ fn missing_references(prefix: &Path) -> Vec<String> {
 
 #[needs(Dpkg, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() {
+async fn packages_are_complete_and_upgrade() {
     let packages = Packages::build();
     let folder = packages.folder.path();
     let mut sums = Command::new("sha256sum");
@@ -172,7 +172,7 @@ async fn both_packages_are_complete_and_the_tarball_upgrades_a_running_server() 
 }
 
 #[test]
-fn every_key_of_the_example_configuration_is_known() {
+fn example_keys_are_known() {
     let example = fs::read_to_string(root().join("docs/deploy/doyen.conf")).unwrap();
     let keys = output(&mut cli::doyen("config keys --json"));
     let is_setting = |line: &&str| line.starts_with(|c: char| c.is_ascii_lowercase());
@@ -203,7 +203,7 @@ fn isolated(flags: &[&str], script: &str) -> Command {
 
 #[needs(Heavy, Spark, Dpkg, UserNamespaces)]
 #[test]
-fn each_package_runs_a_scala_and_a_python_job_without_the_repository() {
+fn packages_run_jobs_without_repository() {
     let python = Need::Spark.python();
     let packages = Packages::build();
     for prefix in packages.unpack() {
@@ -223,7 +223,7 @@ fn each_package_runs_a_scala_and_a_python_job_without_the_repository() {
 
 #[needs(Heavy, Spark)]
 #[test]
-fn a_package_for_one_spark_has_its_job_api_and_no_class_data_archive() {
+fn package_for_one_spark() {
     let home = spark::home(&Need::Spark.python()).unwrap();
     let packages = Packages::build_with(&["--format=tar", "--spark-home", home.to_str().unwrap()]);
     let files = output(
@@ -237,7 +237,7 @@ fn a_package_for_one_spark_has_its_job_api_and_no_class_data_archive() {
 
 #[needs(Heavy, Dpkg, Mounts)]
 #[test]
-fn dpkg_installs_upgrades_and_removes_without_losing_a_context_or_data() {
+fn dpkg_keeps_contexts_and_data() {
     // Only root may create these namespaces.
     let mut session = isolated(&[], "dpkg.sh");
     let packages = Packages::build();

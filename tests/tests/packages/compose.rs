@@ -106,7 +106,7 @@ async fn start_ensemble(services: &[&Value]) -> ZooKeeper {
 
 #[needs(Heavy, Java, HaProxy, Compose)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_compose_site_publishes_only_on_loopback_and_its_files_run_a_cluster() {
+async fn files_run_a_loopback_cluster() {
     const COMPOSE: &str = "docker-compose";
     let mut compose = Command::new(conda::program(COMPOSE, COMPOSE, &mut |_| ()).unwrap());
     compose.current_dir(root().join("docs/deploy/compose"));

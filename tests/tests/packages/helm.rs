@@ -59,7 +59,7 @@ fn create_token(secrets: &Path) -> String {
 }
 
 #[test]
-fn the_chart_has_the_version_of_the_program() {
+fn version_matches_the_program() {
     let chart = include_str!("../../../docs/deploy/helm/doyen/Chart.yaml");
     let line = format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION"));
     assert!(chart.lines().any(|found| found == line), "{chart}");
@@ -67,7 +67,7 @@ fn the_chart_has_the_version_of_the_program() {
 
 #[needs(Helm)]
 #[test]
-fn the_chart_refuses_incomplete_or_unsafe_values() {
+fn incomplete_or_unsafe_values_refused() {
     let home = tempfile::tempdir().unwrap();
     output(&mut helm(
         home.path(),
@@ -118,7 +118,7 @@ fn the_chart_refuses_incomplete_or_unsafe_values() {
 
 #[needs(Helm)]
 #[test]
-fn the_chart_sets_driver_access_only_if_it_is_not_the_default() {
+fn default_driver_access_is_omitted() {
     let home = tempfile::tempdir().unwrap();
     let render = |values| output(&mut template(home.path(), values));
     assert!(render("driverAccess=servers").contains(" doyen.driver-access = servers\n"));
@@ -166,7 +166,7 @@ fn unsafe_values_are_warned() {
 
 #[needs(Helm)]
 #[test]
-fn a_gateway_gets_a_route_for_each_name_and_the_authority_of_the_servers() {
+fn gateway_routes_and_authority() {
     let home = tempfile::tempdir().unwrap();
     let render = |values: &str| output(&mut template(home.path(), values));
     assert!(!render(BEHIND_INGRESS).contains("gateway.networking"));
@@ -207,7 +207,7 @@ fn a_gateway_gets_a_route_for_each_name_and_the_authority_of_the_servers() {
 
 #[needs(Helm)]
 #[test]
-fn a_container_of_the_values_is_merged_into_sparks() {
+fn container_values_are_merged() {
     let home = tempfile::tempdir().unwrap();
     let values = format!("{SAFE},drivers.podSpec.containers[0].workingDir=/w");
     let objects = output(&mut template(home.path(), &values));
@@ -219,7 +219,7 @@ fn a_container_of_the_values_is_merged_into_sparks() {
 
 #[needs(Helm)]
 #[test]
-fn on_openshift_no_pod_has_a_fixed_id() {
+fn no_fixed_ids_on_openshift() {
     let home = tempfile::tempdir().unwrap();
     for is_openshift in [false, true] {
         let values = format!("{SAFE},openShift={is_openshift}");
@@ -233,7 +233,7 @@ fn on_openshift_no_pod_has_a_fixed_id() {
 
 #[needs(Helm)]
 #[test]
-fn the_times_of_probes_and_of_a_stop_can_be_set() {
+fn probe_and_stop_times() {
     let home = tempfile::tempdir().unwrap();
     let render =
         |values, version| output(template(home.path(), values).args(["--kube-version", version]));
@@ -251,7 +251,7 @@ fn the_times_of_probes_and_of_a_stop_can_be_set() {
 
 #[needs(Helm)]
 #[test]
-fn every_store_and_login_of_the_chart_passes_config_check() {
+fn every_variant_passes_config_check() {
     let folder = tempfile::tempdir().unwrap();
     let secrets = folder.path().join("secrets");
     create_token(&secrets);
@@ -348,7 +348,7 @@ async fn assert_pod_is_admitted(kubernetes: &Kubernetes, set: &Value) {
 
 #[needs(Heavy, Postgres, Kubernetes, Helm)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_chart_installs_into_an_api_server_and_its_configuration_runs_a_cluster() {
+async fn installs_and_runs_a_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let release = |arguments: &[&str]| release(&kubernetes, folder.path(), arguments);

@@ -20,7 +20,7 @@ fn completions(program: &Path, line: &str) -> Vec<String> {
 }
 
 #[test]
-fn bash_completes_commands_and_flags_but_no_internal_command() {
+fn bash_completes_public_commands() {
     let doyen = find_doyen();
     let sim = built("doyen-sim");
     assert_eq!(completions(doyen, "doyen k"), ["kill"]);
@@ -35,7 +35,7 @@ fn bash_completes_commands_and_flags_but_no_internal_command() {
 
 #[needs(Jdk)]
 #[test]
-fn each_public_command_has_a_man_page_with_its_examples() {
+fn each_command_has_a_page() {
     let folder = tempfile::tempdir().unwrap();
     let pages = folder.path().join("man1");
     for program in [find_doyen(), &built("doyen-sim")] {

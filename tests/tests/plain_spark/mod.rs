@@ -105,14 +105,14 @@ async fn sequences_agree_with_delta() {
 
 #[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queries_share_the_connections_of_iceberg_but_not_its_cache() {
+async fn iceberg_shares_connections_not_cache() {
     let iceberg = format!("--iceberg={}", fetch("2.12/1.7.1")[0].display());
     compare(options(Need::Connect), &[&iceberg, "iceberg"]).await;
 }
 
 #[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn applications_see_what_they_see_under_spark_submit() {
+async fn applications_match_spark_submit() {
     compare(options(Need::Connect), &["submit"]).await;
 }
 
@@ -132,7 +132,7 @@ async fn spark_4_3_agrees() {
 
 #[needs(Heavy, Connect, Java21)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_agree_on_a_spark_3_without_hadoop_and_with_java_21() {
+async fn without_hadoop_on_java_21() {
     let folder = tempfile::tempdir().unwrap();
     let builder = options(Need::Connect);
     let home = folder.path().join("spark");

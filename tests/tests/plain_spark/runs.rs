@@ -13,7 +13,7 @@ async fn whole_runs_agree() {
 
 #[needs(Heavy, Connect)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree_with_executors_and_delta() {
+async fn runs_with_executors_and_delta() {
     let python = Need::Connect.python();
     let folder = tempfile::tempdir().unwrap();
     let standalone = spark::Standalone::start(&python, &Host::local(), folder.path()).await;
@@ -26,7 +26,7 @@ async fn whole_runs_agree_with_executors_and_delta() {
 
 #[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree_on_spark_4_1() {
+async fn runs_agree_on_spark_4_1() {
     compare(options(Need::Connect4), &["--short", "runs"]).await;
 }
 
@@ -44,12 +44,12 @@ async fn no_wait_returns_after_a_cancellation() {
 
 #[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn methods_and_cancellations_hold_on_spark_4_1() {
+async fn methods_on_spark_4_1() {
     compare(options(Need::Connect4), &["surface", "cancellations"]).await;
 }
 
 #[needs(Connect4_3)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn methods_and_cancellations_hold_on_spark_4_3() {
+async fn methods_on_spark_4_3() {
     compare(options(Need::Connect4_3), &["surface", "cancellations"]).await;
 }

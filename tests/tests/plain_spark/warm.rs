@@ -85,13 +85,13 @@ async fn state_agrees_under_an_engine_user() {
 
 #[needs(Heavy, Connect, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_left_and_misfits_start_cold() {
+async fn no_leftovers_and_cold_misfits() {
     compare(options(Need::Connect), &["leftovers", "reasons"]).await;
 }
 
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_library_that_keeps_the_warm_up_is_refused() {
+async fn library_that_keeps_state_refused() {
     let folder = tempfile::tempdir().unwrap();
     let python = Need::Spark.python();
     let job_api = JobApi::without_archive(find_doyen(), &python).unwrap();
@@ -146,24 +146,24 @@ async fn whole_runs_agree_with_executors() {
 
 #[needs(Connect4, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn state_agrees_on_spark_4_1() {
+async fn state_on_spark_4_1() {
     compare(options(Need::Connect4), &["state", "leftovers"]).await;
 }
 
 #[needs(Connect4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree_on_spark_4_1() {
+async fn runs_on_spark_4_1() {
     compare(options(Need::Connect4), &["generated"]).await;
 }
 
 #[needs(Connect4_3, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn state_agrees_on_spark_4_3() {
+async fn state_on_spark_4_3() {
     compare(options(Need::Connect4_3), &["state", "leftovers", "kill"]).await;
 }
 
 #[needs(Connect4_3)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whole_runs_agree_on_spark_4_3() {
+async fn runs_on_spark_4_3() {
     compare(options(Need::Connect4_3), &["generated"]).await;
 }

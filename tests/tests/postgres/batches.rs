@@ -76,7 +76,7 @@ fn put(version: u32, bytes: usize) -> Transaction {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn waiting_commits_share_a_flush_in_order() {
+async fn waiting_commits_share_a_flush() {
     let server = server().await;
     let store = store(&server, server.port, SOON);
     commit(&store, "first").await;
@@ -104,7 +104,7 @@ async fn overflows(server: &Postgres, work: impl Future<Output = ()>) -> bool {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn no_batch_overflows_the_cache_of_subtransactions() {
+async fn no_batch_overflows_subtransaction_cache() {
     let server = server().await;
     let store = store(&server, server.port, SOON);
     commit(&store, "first").await;
@@ -177,7 +177,7 @@ async fn a_lost_response_leaves_all_unknown() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn only_a_listed_error_proves_that_nothing_was_committed() {
+async fn only_known_errors_prove_abort() {
     let server = server().await;
     commit(&store(&server, server.port, SOON), "first").await;
     let definition = "SELECT pg_get_functiondef('doyen_apply_batch'::regproc)";
@@ -213,7 +213,7 @@ async fn only_a_listed_error_proves_that_nothing_was_committed() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn an_older_release_does_not_overtake_a_waiting_batch() {
+async fn older_release_overtakes_no_batch() {
     let server = server().await;
     commit(&store(&server, server.port, SOON), "first").await;
     let definition = server.query("SELECT pg_get_functiondef('doyen_commit'::regproc)");
@@ -245,7 +245,7 @@ async fn an_older_release_does_not_overtake_a_waiting_batch() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn a_batch_waits_for_an_older_release() {
+async fn batch_waits_for_older_release() {
     let server = server().await;
     let store = store(&server, server.port, SOON);
     commit(&store, "first").await;
@@ -290,7 +290,7 @@ async fn the_schema_of_each_release_works() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn an_open_store_outlives_its_procedures() {
+async fn open_store_outlives_its_procedures() {
     let server = server().await;
     let store = open(&ordinary_user(&server), SOON);
     commit(&store, "first").await;
@@ -344,7 +344,7 @@ async fn an_operation_is_one_prepared_statement() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn plans_for_a_small_table_suit_a_large_one() {
+async fn plans_suit_a_grown_table() {
     let server = server().await;
     let store = store(&server, server.port, SOON);
     commit(&store, "first").await;
@@ -378,7 +378,7 @@ async fn plans_for_a_small_table_suit_a_large_one() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn a_long_list_of_folders_is_complete() {
+async fn long_folder_list_is_complete() {
     let server = server().await;
     let store = store(&server, server.port, SOON);
     commit(&store, "first").await;
@@ -391,7 +391,7 @@ async fn a_long_list_of_folders_is_complete() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn a_commit_does_not_wait_for_a_distant_response() {
+async fn commit_ignores_a_distant_response() {
     let server = server().await;
     let distance = Delay::start(server.port).await.unwrap();
     let store = store(&server, distance.port, Duration::from_secs(16));

@@ -45,7 +45,7 @@ async fn expect_refusal(api: &Api, cause: &str) {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_limit_of_a_role_or_database_is_named_until_it_is_raised() {
+async fn role_and_database_limits_named() {
     let server = server().await;
     let cluster = site(&ordinary_user(&server), 1).await;
     let api = cluster.api(0);
@@ -81,7 +81,7 @@ async fn overfill(cluster: Fixture, cause: &str) {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn max_connections_is_named_in_a_cluster() {
+async fn max_connections_is_named() {
     let mut server = server().await;
     // Three are reserved for superusers.
     server.set_max_connections(7).await.unwrap();
@@ -101,7 +101,7 @@ async fn the_limits_of_pgbouncer_are_named() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_store_of_binaries_is_a_warning_and_refuses_no_context() {
+async fn full_binary_store_only_warns() {
     let server = server().await;
     let url = ordinary_user(&server);
     let builder = Fixture::servers(1).settings(format!(
@@ -118,7 +118,7 @@ async fn a_full_store_of_binaries_is_a_warning_and_refuses_no_context() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refused_password_is_named_while_old_connections_work() {
+async fn refused_password_is_named() {
     let server = server().await;
     server.set_password("site", "old").unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -144,7 +144,7 @@ async fn a_refused_password_is_named_while_old_connections_work() {
 
 #[needs(Postgres, PgBouncer)]
 #[tokio::test]
-async fn a_password_that_pgbouncer_refuses_or_misses_is_named() {
+async fn pgbouncer_password_errors_are_named() {
     let server = server().await;
     let (_pooler, port) = server
         .pgbouncer_with("session", "auth_type = md5")

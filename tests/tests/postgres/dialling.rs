@@ -42,7 +42,7 @@ async fn check_step(response: &'static [u8], words: &str) {
 }
 
 #[tokio::test]
-async fn a_timeout_names_its_step_and_closes_the_connection() {
+async fn timeout_names_its_step() {
     let silent = SilentPeer::at((Ipv4Addr::LOCALHOST, 0).into());
     let store = open(&twice(silent.address()), STORE_CALL);
     let steps = join_all([
@@ -60,7 +60,7 @@ async fn a_timeout_names_its_step_and_closes_the_connection() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn a_server_within_the_store_timeout_is_connected_to() {
+async fn slow_server_is_connected() {
     let server = server().await;
     let distance = Delay::start(server.port).await.unwrap();
     // The login takes over 2 s, and the rest over 10 s.
@@ -74,7 +74,7 @@ async fn a_server_within_the_store_timeout_is_connected_to() {
 
 #[needs(Heavy)]
 #[tokio::test]
-async fn the_probe_gives_a_login_as_long_as_a_connection_does() {
+async fn probe_allows_a_slow_login() {
     let peer = HangingPeer::at((Ipv4Addr::LOCALHOST, 0).into());
     let options = options(
         &format!("postgres://doyen@{}/a", peer.address()),
@@ -86,7 +86,7 @@ async fn the_probe_gives_a_login_as_long_as_a_connection_does() {
 
 #[needs(Heavy, Postgres, Mounts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn contexts_start_while_the_first_name_server_is_silent() {
+async fn first_name_server_is_silent() {
     let Some(names) = NameServer::isolate() else {
         return; // Not a skip: it has run in its own namespaces
     };
@@ -123,7 +123,7 @@ async fn contexts_start_while_the_first_name_server_is_silent() {
 
 #[needs(Postgres, Mounts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_driver_needs_no_name_server() {
+async fn new_driver_needs_no_lookup() {
     let Some(names) = NameServer::isolate() else {
         return; // Not a skip: it has run in its own namespaces
     };

@@ -55,7 +55,7 @@ impl Pair {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_that_hangs_is_left_and_not_used_again_when_it_returns() {
+async fn hanging_primary_is_abandoned() {
     let pair = Pair::start().await;
     let store = pair.store();
     pair.replicate(&store, "before").await;
@@ -80,7 +80,7 @@ async fn a_primary_that_hangs_is_left_and_not_used_again_when_it_returns() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_that_turns_read_only_is_left() {
+async fn read_only_primary_is_left() {
     let pair = Pair::start().await;
     let store = pair.store();
     pair.replicate(&store, "before").await;
@@ -97,7 +97,7 @@ async fn a_primary_that_turns_read_only_is_left() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lost_commits_are_found_even_after_others_have_committed_more() {
+async fn lost_commits_behind_newer_ones() {
     let pair = Pair::start().await;
     let witness = pair.store();
     pair.replicate(&witness, "kept").await;
@@ -137,7 +137,7 @@ async fn lost_commits_are_found_even_after_others_have_committed_more() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_lost_commits_all_processes_exit_and_restarted_servers_repair_and_report_it() {
+async fn lost_commits_exit_and_repair() {
     let mut pair = Pair::start().await;
     let mut cluster = Fixture::servers(2).postgres(&pair.url()).start().await;
     pair.replicate(&pair.store(), "marker").await;
@@ -179,7 +179,7 @@ async fn after_lost_commits_all_processes_exit_and_restarted_servers_repair_and_
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_server() {
+async fn relayed_driver_learns_of_loss() {
     let mut pair = Pair::start().await;
     let mut cluster = Fixture::servers(1)
         .postgres(&pair.url())
@@ -209,9 +209,10 @@ async fn a_driver_without_direct_access_learns_of_lost_commits_from_the_next_ser
     stop_clean(cluster, &[]).await;
 }
 
+/// And none in another store.
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_loss_of_one_run_is_counted_and_none_in_another_store() {
+async fn each_loss_is_counted_once() {
     let database = server().await;
     let go_back = "UPDATE doyen_history SET commits = commits - 1 WHERE run = doyen_run();";
     for (losses, more) in [

@@ -83,9 +83,10 @@ async fn check_a_lost_sync(server: &Postgres, port: u16) {
     commit(&store(server, port, STORE_CALL), "other").await;
 }
 
+/// A commit needs no sync.
 #[needs(Postgres, PgBouncer)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_needs_no_sync_and_an_older_release_loses_its_lock() {
+async fn older_release_loses_its_lock() {
     let (direct, pooled) = tokio::join!(server(), server());
     let (_pooler, port) = pooled.pgbouncer("session").await.unwrap();
     tokio::join!(
@@ -96,7 +97,7 @@ async fn a_commit_needs_no_sync_and_an_older_release_loses_its_lock() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_that_acts_as_another_role_names_and_ends_its_silent_session() {
+async fn silent_session_under_another_role() {
     let server = server().await;
     let roles = "CREATE ROLE owner; CREATE SCHEMA AUTHORIZATION owner;
         CREATE ROLE site LOGIN NOINHERIT IN ROLE owner; ALTER ROLE site SET role = owner";
@@ -139,9 +140,10 @@ async fn restricted_role(server: &Postgres) -> String {
     url
 }
 
+/// Its role lacks `CREATE`.
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_role_without_create_works_and_a_blocked_driver_frees_the_lock() {
+async fn blocked_driver_frees_the_lock() {
     let server = server().await;
     let url = restricted_role(&server).await;
     let lossy = losing_sync(&server, server.port).await;
@@ -179,7 +181,7 @@ async fn a_role_without_create_works_and_a_blocked_driver_frees_the_lock() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_role_without_create_passes_the_conformance_suites_and_doctor_warns() {
+async fn role_without_create_conforms() {
     let server = server().await;
     let url = restricted_role(&server).await;
     let settings = format!("doyen {{ store = postgres, postgres.url = {url:?} }}");
@@ -194,7 +196,7 @@ async fn a_role_without_create_passes_the_conformance_suites_and_doctor_warns() 
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_sweeps_only_when_it_connects() {
+async fn driver_sweeps_only_on_connect() {
     let server = server().await;
     let mut cluster = site(&server.url(server.port), 1).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
@@ -225,7 +227,7 @@ async fn a_driver_sweeps_only_when_it_connects() {
 
 #[needs(Heavy, Postgres, PgBouncer)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_server_loses_its_sessions_and_an_idle_client_does_not() {
+async fn only_paused_server_loses_sessions() {
     let server = server().await;
     let (_pooler, port) = server.pgbouncer("session").await.unwrap();
     let idle = store(&server, server.port, STORE_CALL * 4);
@@ -245,7 +247,7 @@ async fn a_paused_server_loses_its_sessions_and_an_idle_client_does_not() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_transaction_of_an_operator_is_named_and_not_ended() {
+async fn operator_transaction_is_only_named() {
     let server = server().await;
     let url = server.url(server.port);
     let cluster = site(&url, 1).await;
@@ -262,7 +264,7 @@ async fn the_transaction_of_an_operator_is_named_and_not_ended() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test]
-async fn a_lock_on_the_chunks_makes_the_binary_store_unavailable() {
+async fn locked_chunks_make_binaries_unavailable() {
     let server = server().await;
     let url = server.url(server.port);
     upload(&url, 0).await.unwrap();

@@ -66,7 +66,7 @@ async fn a_lagging_standby_is_promoted() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_backup_is_restored_twice_under_running_servers() {
+async fn backup_restored_twice_while_running() {
     let (mut site, job, mut former) = with_running_job(2).await;
     let backup = site.back_up().unwrap();
     finish(&mut site).await;
@@ -81,7 +81,7 @@ async fn one_backup_is_restored_twice_under_running_servers() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_is_restored_on_new_hosts() {
+async fn backup_restored_on_new_hosts() {
     let (mut site, job, former) = with_running_job(1).await;
     let backup = site.back_up().unwrap();
     finish(&mut site).await;
@@ -95,7 +95,7 @@ async fn a_backup_is_restored_on_new_hosts() {
 
 #[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failover_that_no_server_sees_is_reported() {
+async fn unseen_failover_is_reported() {
     let (mut site, _, former) = with_running_job(1).await;
     finish(&mut site).await;
     kill_all(&mut site).await;

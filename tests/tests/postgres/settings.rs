@@ -18,7 +18,7 @@ const SHORT: Duration = Duration::from_millis(200);
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn the_defaults_of_a_database_do_not_change_how_commits_work() {
+async fn database_defaults_change_no_commit() {
     let server = server().await;
     let defaults = "CREATE PUBLICATION everything FOR ALL TABLES;
         ALTER DATABASE postgres SET synchronous_commit = off;
@@ -49,7 +49,7 @@ async fn the_defaults_of_a_database_do_not_change_how_commits_work() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn what_cannot_work_is_reported_with_its_cause() {
+async fn unusable_settings_are_explained() {
     let server = server().await;
     for statement in [
         "CREATE DATABASE latin ENCODING LATIN1 TEMPLATE template0",
@@ -81,7 +81,7 @@ async fn what_cannot_work_is_reported_with_its_cause() {
 
 #[needs(Postgres, PgBouncer)]
 #[tokio::test]
-async fn pgbouncer_works_in_session_mode_and_is_refused_in_transaction_mode() {
+async fn pgbouncer_needs_session_mode() {
     let server = server().await;
     let (_transactions, port) = server.pgbouncer("transaction").await.unwrap();
     reports(&store(&server, port, SHORT), "pool_mode = session").await;
@@ -98,7 +98,7 @@ async fn pgbouncer_works_in_session_mode_and_is_refused_in_transaction_mode() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn doctor_warns_if_sessions_cannot_be_watched() {
+async fn doctor_warns_of_unwatched_sessions() {
     let server = server().await;
     server
         .sql("ALTER ROLE doyen SET track_activities = off")
@@ -112,7 +112,7 @@ async fn doctor_warns_if_sessions_cannot_be_watched() {
 /// Debian 12 has PgBouncer 1.18. A later one in `PATH` also gets the timeout for one user.
 #[needs(Heavy, Postgres, PgBouncer)]
 #[tokio::test]
-async fn the_settings_of_the_book_leave_other_users_of_pgbouncer_alone() {
+async fn book_settings_spare_other_users() {
     let server = server().await;
     server.sql("CREATE DATABASE doyen").unwrap();
     server.sql("CREATE ROLE other LOGIN").unwrap();

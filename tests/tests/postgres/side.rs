@@ -43,7 +43,7 @@ async fn make_busy(server: &Postgres, store: &PostgresStore) {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn reads_pass_a_flush_and_show_nothing_unreplicated() {
+async fn reads_show_nothing_unreplicated() {
     let primary = server().await;
     let url = ordinary_user(&primary);
     let replication = Proxy::start(([127, 0, 0, 1], primary.port).into())
@@ -89,7 +89,7 @@ async fn reads_pass_a_flush_and_show_nothing_unreplicated() {
 
 #[needs(Postgres)]
 #[tokio::test]
-async fn it_is_closed_at_rest_and_with_the_store() {
+async fn closed_when_idle_or_dropped() {
     let server = server().await;
     let store = store(&server, server.port, SOON);
     make_busy(&server, &store).await;

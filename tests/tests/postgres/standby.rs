@@ -58,7 +58,7 @@ pub(super) async fn upload(url: &str, name: usize) -> Result<u64, BinaryError> {
 
 #[needs(Heavy, Postgres, PgBouncer)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retries_leave_no_sessions_and_the_cause_is_named() {
+async fn retries_leave_no_sessions() {
     let primary = server().await;
     let (_pooler, port) = primary
         .pgbouncer_with("session", "default_pool_size = 50")

@@ -109,7 +109,7 @@ async fn check_versions(server: &Postgres) {
 }
 
 #[test]
-fn invalid_parameters_are_refused_at_the_start() {
+fn invalid_parameters_stop_the_start() {
     for (query, expected) in [
         ("sslmod=require", "`sslmod` is not a parameter"),
         ("passfile=/a", "doyen.postgres.password-file"),

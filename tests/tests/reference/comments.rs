@@ -15,7 +15,7 @@ const TABLES: [[&str; 4]; 5] = [
 ];
 
 #[test]
-fn tables_are_those_of_the_comments() {
+fn tables_match_the_comments() {
     for [page, part, file, column] in TABLES {
         let source = fs::read_to_string(root().join("server/crates").join(file)).unwrap();
         let head = format!("| {column} |");

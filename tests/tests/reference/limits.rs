@@ -128,11 +128,11 @@ fn tables(file: &str) -> String {
 }
 
 #[test]
-fn limits_are_those_of_the_constants() {
+fn limits_match_the_constants() {
     check(PAGE, "limits", &tables("limits.txt"));
 }
 
 #[test]
-fn timeouts_are_those_of_the_constants() {
+fn timeouts_match_the_constants() {
     check(PAGE, "timeouts", &tables("timeouts.txt"));
 }

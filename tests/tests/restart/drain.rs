@@ -64,7 +64,7 @@ async fn place(api: &Api, name: &str, placement: &str) -> Value {
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drain_waits_for_jobs_and_outlasts_its_command_a_failover_and_a_restart() {
+async fn waits_for_jobs_across_failover() {
     let mut cluster = cluster_with(2, "").await;
     let holder = cluster.holder().await.unwrap();
     let other = 1 - holder;
@@ -138,8 +138,9 @@ async fn a_drain_waits_for_jobs_and_outlasts_its_command_a_failover_and_a_restar
     stop_clean(cluster, &[CONTEXT, "local", "packed"]).await;
 }
 
+/// A drained site starts nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn moves_at_the_deadline_use_up_no_restart_and_a_drained_site_starts_nothing() {
+async fn deadline_moves_cost_no_restart() {
     let extra = "doyen.spares.p { size = 1, settings { doyen.engine = process, spark.a = b } }";
     let cluster = cluster_with(2, extra).await;
     let api = cluster.api(0);
@@ -190,7 +191,7 @@ async fn moves_at_the_deadline_use_up_no_restart_and_a_drained_site_starts_nothi
 }
 
 #[tokio::test]
-async fn only_a_stated_timeout_changes_the_deadline() {
+async fn only_stated_timeout_changes_deadline() {
     let cluster = cluster_with(1, "").await;
     let deadline = async |flags: &str| {
         let line = format!("drain {}{flags}", cluster.server(0).address());
@@ -205,9 +206,10 @@ async fn only_a_stated_timeout_changes_the_deadline() {
     stop_clean(cluster, &[]).await;
 }
 
+/// The holder fails the command, and the driver is killed.
 #[needs(Heavy, Release1b809747)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_released_holder_fails_the_command_and_a_released_driver_is_killed() {
+async fn older_holder_and_older_driver() {
     let released = Release::Commit1b809747.program().unwrap();
     let mut cluster = Fixture::servers_of(&released, 2).start().await;
     let holder = cluster.holder().await.unwrap();

@@ -63,7 +63,7 @@ async fn on_zookeeper(access: &str, way: Way) {
 
 #[needs(Heavy, Postgres, Java)]
 #[test]
-fn two_minutes_without_the_store_restart_only_a_context_with_a_short_lease() {
+fn only_short_lease_restarts_context() {
     // Starting a site blocks, which must not prolong the outage of another.
     std::thread::scope(|sites| {
         sites.spawn(|| on_postgres("direct", Way::Hangs));
@@ -74,7 +74,7 @@ fn two_minutes_without_the_store_restart_only_a_context_with_a_short_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_short_lease_is_warned_about_where_it_is_set_and_in_its_context() {
+async fn short_lease_gets_a_warning() {
     let extra = "spark.driver.supervise = true\nspark.context-settings.doyen.restart.lease = 2m";
     let cluster = cluster_with(1, extra).await;
     assert!(cluster.logs(1_000).contains("doyen.restart.lease is 120 s"));

@@ -31,7 +31,7 @@ async fn until_page_has(api: &Api, path: &str, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_context_of_a_paused_driver_is_shown_as_silent_until_it_resumes() {
+async fn paused_driver_is_shown_silent() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     create(&api, &[]).await;
@@ -54,7 +54,7 @@ async fn only_the_context_of_a_paused_driver_is_shown_as_silent_until_it_resumes
 
 #[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_server_reports_a_driver_that_went_silent_together_with_the_holder() {
+async fn driver_goes_silent_with_holder() {
     let mut cluster = cluster(3).await;
     create(&cluster.api(0), &[]).await;
     let holder = cluster.holder().await.unwrap();

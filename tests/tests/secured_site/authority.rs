@@ -35,7 +35,7 @@ fn can_sign(site: &Path, name: &str) -> bool {
 
 #[needs(OpenSsl)]
 #[test]
-fn the_authority_signs_only_its_domains_and_networks() {
+fn signs_only_its_own_names() {
     for (flags, permitted, refused) in [
         (
             "a.example.org",
@@ -78,9 +78,10 @@ fn write_released_authority(site: &Path) {
     fs::write(site.join("ca.key"), key.serialize_pem()).unwrap();
 }
 
+/// Also after an older site has renewed its certificates.
 #[needs(OpenSsl)]
 #[tokio::test]
-async fn a_client_of_tls_1_2_with_only_p_256_connects_also_after_an_older_site_has_renewed() {
+async fn tls_1_2_with_p_256() {
     let mut cluster = Fixture::servers(1).prepare();
     doyen(cluster.path(), "init --hosts 127.0.0.1 --dir new", 0);
     let site = cluster.path().join("new");

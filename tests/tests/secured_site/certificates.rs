@@ -124,7 +124,7 @@ fn client(folder: &Path, name: &str) -> String {
 
 #[needs(OpenSsl)]
 #[test]
-fn config_check_and_the_client_name_every_flaw() {
+fn every_flaw_is_named() {
     let folder = certificates();
     let folder = folder.path();
     let [passes, warns, fails] = [(0, false), (0, true), (2, true)];
@@ -151,7 +151,7 @@ fn config_check_and_the_client_name_every_flaw() {
 
 #[needs(OpenSsl)]
 #[tokio::test]
-async fn doctor_checks_its_own_certificates_and_both_directions_to_a_peer() {
+async fn doctor_checks_both_directions() {
     let folder = certificates();
     let folder = folder.path();
     let mut site = Fixture::servers(4).prepare();

@@ -52,7 +52,7 @@ fn report(site: &Path, host: &str) -> Value {
 }
 
 #[test]
-fn every_kind_of_store_gives_valid_and_private_files() {
+fn every_store_gives_private_files() {
     let s3 = "--binaries s3://jobs/prod --s3-credentials-file keys";
     let zookeeper = "--store zookeeper://z1:2181,z2:2181/site";
     for (hosts, flags, expected) in [
@@ -178,7 +178,7 @@ fn a_refused_command_changes_nothing() {
 }
 
 #[test]
-fn later_commands_keep_edits_and_remove_abandoned_drafts() {
+fn later_commands_keep_edits() {
     let folder = folder();
     let folder = folder.path();
     let site = folder.join("site");
@@ -215,7 +215,7 @@ fn later_commands_keep_edits_and_remove_abandoned_drafts() {
 
 #[needs(OpenSsl)]
 #[test]
-fn adding_and_renewing_keep_what_they_replace() {
+fn replaced_files_are_kept() {
     let folder = folder();
     let folder = folder.path();
     let site = folder.join("site");
@@ -265,7 +265,7 @@ fn adding_and_renewing_keep_what_they_replace() {
 }
 
 #[test]
-fn a_removed_host_stays_away_until_it_is_added_again() {
+fn removed_host_stays_removed() {
     let folder = folder();
     let folder = folder.path();
     let site = folder.join("site");

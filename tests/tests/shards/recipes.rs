@@ -45,7 +45,7 @@ fn actionlint_accepts_the_workflows() {
 }
 
 #[test]
-fn the_steps_of_the_workflow_run_new_seeds_on_several_machines_and_merge_them() {
+fn workflow_runs_and_merges_shards() {
     let [shard_step, merge_step] = scripts(WORKFLOW);
     let merger = Machine::with_config("");
     let artifacts = merger.0.path().join("shards");
@@ -70,7 +70,7 @@ fn the_steps_of_the_workflow_run_new_seeds_on_several_machines_and_merge_them() 
 }
 
 #[test]
-fn the_scripts_of_the_jobs_fail_a_pod_only_if_it_has_no_report() {
+fn pod_fails_only_without_report() {
     let [shard_script] = scripts(SHARDS_JOB);
     let [merge_script] = scripts(MERGE_JOB);
     let volume = Machine::with_config("");
@@ -96,7 +96,7 @@ fn the_scripts_of_the_jobs_fail_a_pod_only_if_it_has_no_report() {
 
 #[needs(Heavy, Kubernetes, Kubectl)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kubernetes_api_server_accepts_the_jobs_as_restricted_pods() {
+async fn jobs_are_restricted_pods() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let kubectl = |arguments: &str| {

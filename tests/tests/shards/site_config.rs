@@ -30,7 +30,7 @@ fn generated(machine: &Machine, options: &str) -> Schedule {
 }
 
 #[test]
-fn a_site_is_simulated_on_a_machine_without_its_files_and_no_secret_is_reported() {
+fn needs_no_files_leaks_no_secret() {
     let machine = Machine::with_config(SITE);
     let check = machine.shell("\"$DOYEN_BIN\" config check --config site.conf");
     assert_eq!(check.code, 2, "the host checks must fail here");
@@ -51,7 +51,7 @@ fn a_site_is_simulated_on_a_machine_without_its_files_and_no_secret_is_reported(
 }
 
 #[test]
-fn every_time_and_the_strategy_reach_core_as_they_do_in_a_server() {
+fn times_and_strategy_reach_core() {
     let machine = Machine::with_config("");
     let check = machine.shell("\"$DOYEN_BIN\" config check --json").stdout;
     let check: Value = serde_json::from_str(&check).unwrap();
@@ -95,7 +95,7 @@ fn every_time_and_the_strategy_reach_core_as_they_do_in_a_server() {
 }
 
 #[test]
-fn the_file_overrides_the_suite_also_with_a_default() {
+fn file_overrides_the_suite() {
     let machine = Machine::with_config("spark.jobserver.dao-cleanup-after = 30d\n");
     let suite = "[profile]\nservers = { min = 3, max = 3 }\nseed-list = [\"s3\"]\n\
         settings = { stable-after = \"30s\", held-max = 2 }\n";
@@ -115,7 +115,7 @@ fn the_file_overrides_the_suite_also_with_a_default() {
 }
 
 #[test]
-fn a_saved_schedule_runs_as_its_seed_did_without_the_file() {
+fn saved_schedule_needs_no_file() {
     let first = Machine::with_config(SITE);
     let trace = |machine: &Machine, what: &str| {
         let replay = machine.shell(&format!("doyen-sim replay {what} --json"));
@@ -132,7 +132,7 @@ fn a_saved_schedule_runs_as_its_seed_did_without_the_file() {
 }
 
 #[test]
-fn a_file_that_a_server_refuses_is_refused_in_its_words() {
+fn refusal_matches_the_servers() {
     for text in [
         "custom-downing.stable-after = 1s",
         "custom-downing { stable-after = soon }",
@@ -151,7 +151,7 @@ fn a_file_that_a_server_refuses_is_refused_in_its_words() {
 }
 
 #[test]
-fn a_file_is_read_as_windows_saves_it_and_a_misspelt_key_is_named() {
+fn windows_encoding_and_misspelt_key() {
     let text = "\u{feff}custom-downing.stable-after = 30s\r\ndoyen.times.hung-afer = 9s\r\n";
     let machine = Machine::with_config(text);
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -167,7 +167,7 @@ fn a_file_is_read_as_windows_saves_it_and_a_misspelt_key_is_named() {
 }
 
 #[test]
-fn doyen_is_found_beside_the_simulator_or_on_path_or_its_absence_is_explained() {
+fn doyen_is_found_or_explained() {
     let machine = Machine::with_config("");
     let copy =
         "mkdir bin path; cp \"$(command -v doyen-sim)\" bin; ln -s \"$DOYEN_BIN\" path/doyen";
@@ -184,7 +184,7 @@ fn doyen_is_found_beside_the_simulator_or_on_path_or_its_absence_is_explained() 
 }
 
 #[test]
-fn shards_of_another_configuration_are_not_merged() {
+fn different_configurations_are_not_merged() {
     let machine = Machine::with_config("");
     machine.write("other.conf", "custom-downing.stable-after = 30s");
     for (index, config) in [
@@ -206,7 +206,7 @@ fn shards_of_another_configuration_are_not_merged() {
 }
 
 #[test]
-fn a_variant_changes_the_first_file_as_editing_it_would() {
+fn variant_edits_the_first_file() {
     let two = "spark.jobserver.ha.masters = [\"127.0.0.1:2552\", \"127.0.0.1:2553\"]\n";
     let machine = Machine::with_config(&format!("{two}custom-downing.stable-after = 300s"));
     machine.write(

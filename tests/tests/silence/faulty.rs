@@ -86,7 +86,7 @@ async fn failures<const SLACK_MS: u64>(lifetime: Duration) -> String {
 
 #[needs(Heavy)]
 #[tokio::test]
-async fn the_harness_reports_a_stall_that_a_timeout_ends() {
+async fn harness_reports_timed_out_stall() {
     let failures = failures::<60_000>(Duration::from_secs(10)).await;
     assert!(failures.contains("others wait for a timeout"), "{failures}");
 }

@@ -74,7 +74,7 @@ pub(super) async fn every_operation() {
 
 #[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_object_that_a_stalled_sweep_has_taken_is_readable_until_it_is_deleted() {
+async fn stalled_sweep_keeps_object_readable() {
     let hdfs = Hdfs::start(Options::default(), &mut |_| ()).await.unwrap();
     let mut gate = Gate::new();
     let client = hdfs.open(&mut gate, Role::Other, LARGE);

@@ -18,12 +18,12 @@ use doyen::config::{BinaryKind, StoreKind};
 
 // A new kind of store does not compile until it names its test.
 const _: fn(&StoreKind) -> fn() = |kind| match kind {
-    StoreKind::Embedded => the_stores_of_one_host_and_the_relay,
+    StoreKind::Embedded => local_stores_and_the_relay,
     StoreKind::ZooKeeper(_) => zookeeper::every_operation,
     StoreKind::Postgres(_) => postgres::every_operation,
 };
 const _: fn(&BinaryKind) -> fn() = |kind| match kind {
-    BinaryKind::Files => the_stores_of_one_host_and_the_relay,
+    BinaryKind::Files => local_stores_and_the_relay,
     BinaryKind::Hdfs(_) => hdfs::every_operation,
     BinaryKind::S3(_) => s3::every_operation,
     BinaryKind::Postgres(_) => postgres::every_operation,
@@ -31,7 +31,7 @@ const _: fn(&BinaryKind) -> fn() = |kind| match kind {
 
 /// One test, so that they wait for their timeouts together.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_stores_of_one_host_and_the_relay() {
+async fn local_stores_and_the_relay() {
     tokio::join!(
         Box::pin(embedded::check_small_operations()),
         Box::pin(files::check_all()),

@@ -255,7 +255,7 @@ impl Client for Objects {
 
 /// The methods that are not `async` ask no store.
 #[test]
-fn every_method_of_the_stores_has_an_operation() {
+fn every_method_has_an_operation() {
     let sources = [
         include_str!("../../../runtime/src/store/mod.rs"),
         include_str!("../../../server/crates/metadata/src/folders.rs"),

@@ -107,7 +107,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn runs_and_batches_start_warm_with_their_own_settings() {
+async fn runs_and_batches_start_warm() {
     let site = MockedPool::start(3).await;
     let own = "--conf spark.shop.stage=prod --name n --master local --deploy-mode client \
                --executor-memory 2g --grace-period 1s";
@@ -138,7 +138,7 @@ async fn runs_and_batches_start_warm_with_their_own_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_misfit_says_why_and_leaves_the_spare() {
+async fn misfit_leaves_the_spare() {
     let site = MockedPool::start(1).await;
     let spares = site.spares().await;
     for (options, reason) in [
@@ -162,7 +162,7 @@ async fn a_misfit_says_why_and_leaves_the_spare() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_starts_cold_only_until_the_jvm_accepts() {
+async fn cold_start_only_before_acceptance() {
     let site = MockedPool::start(4).await;
     for (option, reason) in [
         ("--conf spark.mock.answer=unfit", "the mock refuses"),
@@ -186,7 +186,7 @@ async fn a_run_starts_cold_only_until_the_jvm_accepts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_jvm_that_dies_waiting_is_replaced() {
+async fn dead_jvm_is_replaced() {
     let site = MockedPool::start(1).await;
     site.kill_jvm().await;
     site.jvm().await;
@@ -203,7 +203,7 @@ async fn a_jvm_that_dies_waiting_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refusing_pool_is_reported_and_stops() {
+async fn refusing_pool_reports_and_stops() {
     let site = MockedPool::start(1).await;
     let unfit = site.spark.path().join("unfit");
     fs::write(&unfit, "").unwrap();
@@ -237,7 +237,7 @@ async fn an_unsupported_python_gets_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_that_dies_in_the_hand_out_costs_no_run() {
+async fn driver_dies_during_hand_out() {
     // So that the paused driver is still handed out on a busy host.
     let site = MockedPool::first_of(1, 1, "doyen.times.driver-heartbeat-interval = 4s\n").await;
     let spares = site.spares().await;
@@ -254,7 +254,7 @@ async fn a_driver_that_dies_in_the_hand_out_costs_no_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_warm_run_is_restarted_and_killed() {
+async fn warm_run_restarts_and_is_killed() {
     let site = MockedPool::start(2).await;
     let once = "import os\nraise SystemExit('cold' not in open(os.environ['SPARK_HOME'] + '/runs').read())";
     let supervised = "--supervise --conf doyen.restart.backoff=1s";
@@ -271,7 +271,7 @@ async fn a_warm_run_is_restarted_and_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_killed_before_the_answer_never_starts() {
+async fn early_kill_prevents_the_start() {
     let site = MockedPool::start(1).await;
     let _run = site.begin(SHOW, "--conf spark.mock.answer=never");
     until("the JVM has the run", || !site.read("job").is_empty()).await;
@@ -320,7 +320,7 @@ async fn a_paused_jvm_costs_no_run() {
 
 #[needs(Heavy, Release0_4_0)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_4_0_neither_takes_nor_starts_one() {
+async fn release_0_4_0_ignores_them() {
     let mut site = MockedPool::first_of(2, 2, "").await;
     let old = site.cluster.server_mut(1);
     old.program = Release::V0_4_0.program().unwrap();

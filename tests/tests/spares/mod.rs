@@ -81,8 +81,9 @@ async fn run_ad_hoc(api: &Api, setting: (&str, &str)) -> Reply {
     api.call(call).await.unwrap().expect(&[200]).unwrap()
 }
 
+/// The other creations learn why they start cold.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_spare_goes_to_one_creation_that_fits_and_the_others_learn_why_they_start_cold() {
+async fn each_spare_serves_one_creation() {
     let cluster = cluster_with(1, POOL).await;
     let api = cluster.api(0);
     let spares = full_pool(&api, &BTreeSet::new()).await;
@@ -145,7 +146,7 @@ async fn each_spare_goes_to_one_creation_that_fits_and_the_others_learn_why_they
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_reaches_an_unclaimed_spare_and_a_taken_one_is_its_owners() {
+async fn only_owner_reaches_a_spare() {
     let server = start_with_tokens(POOL).await;
     let root = server.user("root", &["*"]);
     let user = |name| server.user(name, &["contexts", "jobs", "cluster:read"]);
@@ -195,7 +196,7 @@ async fn nobody_reaches_an_unclaimed_spare_and_a_taken_one_is_its_owners() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_owners_policy_and_limits_begin_at_the_hand_out_and_a_dead_spare_is_replaced() {
+async fn policy_begins_at_hand_out() {
     // The spares have no idle timeout, though it is the server's default.
     let defaults = "spark.context-settings.doyen.idle-timeout = 1s\n";
     let cluster = cluster_with(1, &format!("{POOL}{defaults}")).await;
@@ -223,7 +224,7 @@ async fn the_owners_policy_and_limits_begin_at_the_hand_out_and_a_dead_spare_is_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pool_follows_a_rolling_change_ends_when_it_is_removed_and_its_recordings_replay() {
+async fn pool_follows_a_rolling_change() {
     let secret = "doyen.spares.p.settings.spark.hadoop.password = hunter2\n";
     let recorded = "doyen.recorder.enabled = true\n";
     let mut cluster = cluster_with(2, &format!("{POOL}{secret}{recorded}")).await;
@@ -278,7 +279,7 @@ async fn restart_with(cluster: &mut Cluster, index: usize, line: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spare_that_cannot_start_is_tried_again_after_a_pause_and_its_error_is_shown() {
+async fn failed_spare_is_retried() {
     let pool = "doyen.spares.p { size = 1, settings { spark.home = /nonexistent } }";
     let cluster = cluster_with(1, pool).await;
     let api = cluster.api(0);
@@ -299,7 +300,7 @@ async fn a_spare_that_cannot_start_is_tried_again_after_a_pause_and_its_error_is
 }
 
 #[test]
-fn mistakes_in_a_pool_are_reported_with_their_remedy() {
+fn pool_mistakes_are_explained() {
     for (text, is_valid, expected) in [
         ("p = 2", false, "write it in braces"),
         ("p {}", false, "set size to a whole number"),

@@ -36,7 +36,7 @@ async fn server(pool: &str) -> (Fixture, JobApi) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_and_a_named_session_get_warm_spares_without_a_trace_of_the_warm_up() {
+async fn warm_up_leaves_no_trace() {
     let (cluster, job_api) = server("size = 2").await;
     let api = cluster.api(0);
     let jar = job_api.jar("tests/jobs/Spares.scala");
@@ -95,7 +95,7 @@ async fn a_context_and_a_named_session_get_warm_spares_without_a_trace_of_the_wa
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spare_does_not_start_with_hives_embedded_metastore() {
+async fn embedded_metastore_is_refused() {
     let (cluster, _) = server("size = 1, settings.spark.session.hive.enabled = true").await;
     let has_settled = |pool: &serde_json::Value| pool["ready"] == 1 || pool["error"].is_object();
     let pool = pool_when(&cluster.api(0), START_WITHIN, has_settled).await;

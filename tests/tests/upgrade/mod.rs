@@ -135,84 +135,84 @@ async fn with_postgresql_and_relayed_drivers(release: Release) {
 
 #[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_1_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
+async fn from_0_1_0_embedded() {
     with_the_embedded_store(Release::V0_1_0).await;
 }
 
 #[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_1_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
+async fn from_0_1_0_zookeeper() {
     with_zookeeper(Release::V0_1_0).await;
 }
 
 #[needs(Heavy, Release0_2_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_2_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
+async fn from_0_2_0_embedded() {
     with_the_embedded_store(Release::V0_2_0).await;
 }
 
 #[needs(Heavy, Release0_2_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_2_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
+async fn from_0_2_0_zookeeper() {
     with_zookeeper(Release::V0_2_0).await;
 }
 
 #[needs(Heavy, Release0_3_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_3_0_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
+async fn from_0_3_0_embedded() {
     with_the_embedded_store(Release::V0_3_0).await;
 }
 
 #[needs(Heavy, Release0_3_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_3_0_with_zookeeper_no_request_fails_and_nothing_is_lost() {
+async fn from_0_3_0_zookeeper() {
     with_zookeeper(Release::V0_3_0).await;
 }
 
 #[needs(Heavy, Release1b809747, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_1b809747_with_the_embedded_store_no_request_fails_and_nothing_is_lost() {
+async fn from_1b809747_embedded() {
     with_the_embedded_store(Release::Commit1b809747).await;
 }
 
 #[needs(Heavy, Release1b809747, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_1b809747_with_zookeeper_no_request_fails_and_nothing_is_lost() {
+async fn from_1b809747_zookeeper() {
     with_zookeeper(Release::Commit1b809747).await;
 }
 
 #[needs(Heavy, Release0_4_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_4_0_with_the_embedded_store() {
+async fn from_0_4_0_embedded() {
     with_the_embedded_store(Release::V0_4_0).await;
 }
 
 #[needs(Heavy, Release0_4_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_4_0_with_zookeeper() {
+async fn from_0_4_0_zookeeper() {
     with_zookeeper(Release::V0_4_0).await;
 }
 
 #[needs(Heavy, Release0_4_0, Spark, HaProxy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_4_0_with_postgresql_and_relayed_drivers() {
+async fn from_0_4_0_relayed_postgresql() {
     with_postgresql_and_relayed_drivers(Release::V0_4_0).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_with_the_embedded_store() {
+async fn from_0_5_0_embedded() {
     with_the_embedded_store(Release::V0_5_0).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_with_zookeeper() {
+async fn from_0_5_0_zookeeper() {
     with_zookeeper(Release::V0_5_0).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_with_postgresql_and_relayed_drivers() {
+async fn from_0_5_0_relayed_postgresql() {
     with_postgresql_and_relayed_drivers(Release::V0_5_0).await;
 }

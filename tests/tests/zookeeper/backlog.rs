@@ -25,9 +25,10 @@ async fn commit(store: &ZooKeeperStore, transaction: Transaction) {
     );
 }
 
+/// New ones succeed meanwhile, and what is stuck is reported.
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_reported() {
+async fn expired_operations_drain() {
     let ensemble = servers(1).await;
     let mut cluster = Fixture::servers(1)
         .zookeeper(&ensemble.connection_string())
@@ -85,7 +86,7 @@ async fn expired_operations_drain_while_new_ones_succeed_and_what_is_stuck_is_re
 
 #[needs(Java)]
 #[tokio::test]
-async fn transactions_that_share_a_guard_on_absence_are_each_judged_by_it() {
+async fn shared_absence_guard_judges_each() {
     let ensemble = servers(1).await;
     let store = patient(&ensemble.connection_string(), "absent");
     commit(&store, create("first", "name/taken")).await;

@@ -28,9 +28,10 @@ fn short_lived(servers: &str, dir: &str) -> ZooKeeperStore {
     ZooKeeperStore::open(options).unwrap()
 }
 
+/// The record shows whose commit it was.
 #[needs(Java)]
 #[tokio::test]
-async fn an_answer_lost_after_the_commit_is_unknown_and_the_record_tells_whose_it_is() {
+async fn lost_response_is_unknown() {
     let servers = servers(3).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = store(&proxy.address().to_string(), "lost");
@@ -57,7 +58,7 @@ async fn an_answer_lost_after_the_commit_is_unknown_and_the_record_tells_whose_i
 
 #[needs(Java)]
 #[tokio::test]
-async fn events_come_again_after_every_reconnect_and_everything_is_said() {
+async fn events_resume_after_reconnect() {
     let servers = servers(1).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = store(&proxy.address().to_string(), "watch");
@@ -76,9 +77,10 @@ async fn events_come_again_after_every_reconnect_and_everything_is_said() {
     }
 }
 
+/// A long hang costs the session.
 #[needs(Java)]
 #[tokio::test]
-async fn a_connection_that_hangs_bounds_every_call_and_a_long_one_costs_the_session() {
+async fn hanging_connection_times_out() {
     let servers = servers(3).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = store(&proxy.address().to_string(), "hang");
@@ -117,7 +119,7 @@ async fn a_connection_that_hangs_bounds_every_call_and_a_long_one_costs_the_sess
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_cut_longer_than_a_session_gives_a_new_client_that_watches_again() {
+async fn long_partition_renews_the_session() {
     let servers = servers(1).await;
     let proxy = proxied(servers.servers()[0].port).await;
     let store = short_lived(&proxy.address().to_string(), "cut");
@@ -149,7 +151,7 @@ async fn a_cut_longer_than_a_session_gives_a_new_client_that_watches_again() {
 /// up, as by SIGSTOP, hears of it at once.
 #[needs(Java)]
 #[tokio::test]
-async fn a_client_that_was_held_up_hears_that_its_session_expired_and_watches_again() {
+async fn paused_client_renews_its_session() {
     let servers = servers(3).await;
     let store = short_lived(&servers.connection_string(), "held");
     let other = super::support::store(&servers.connection_string(), "held");
@@ -179,7 +181,7 @@ async fn a_client_that_was_held_up_hears_that_its_session_expired_and_watches_ag
 
 #[needs(Java)]
 #[tokio::test]
-async fn the_leader_of_three_is_killed_and_nothing_acknowledged_is_lost() {
+async fn killed_leader_loses_nothing() {
     let mut servers = servers(3).await;
     let store = store(&servers.connection_string(), "leader");
     commit_at_last(&store, "warm").await;
@@ -220,7 +222,7 @@ async fn the_leader_of_three_is_killed_and_nothing_acknowledged_is_lost() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_stopped_server_of_three_is_left_for_another_within_seconds() {
+async fn stopped_server_is_left_quickly() {
     let mut servers = servers(3).await;
     // Each in turn: one of them is the store's, one leads.
     let store = store(&servers.connection_string(), "stopped");
@@ -252,7 +254,7 @@ async fn a_stopped_server_of_three_is_left_for_another_within_seconds() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn without_quorum_nothing_is_answered_and_seconds_after_it_everything_is() {
+async fn quorum_is_lost_and_regained() {
     let mut servers = servers(3).await;
     let store = store(&servers.connection_string(), "quorum");
     commit_at_last(&store, "before").await;

@@ -56,7 +56,7 @@ async fn is_degraded(api: &Api, path: &str) {
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_go_on_while_zookeeper_loses_its_leader_and_then_its_quorum_for_a_minute() {
+async fn jobs_survive_leader_and_quorum_loss() {
     let mut ensemble = servers(3).await;
     let builder = options(&ensemble, 3);
     // The default of 30 s would leave a slow machine's ZooKeeper 10 s to start.
@@ -125,7 +125,7 @@ async fn missing_from_list(api: &Api, jobs: &[String]) -> (bool, Vec<String>) {
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
+async fn incomplete_list_is_marked_stale() {
     let mut ensemble = servers(1).await;
     let cluster = options(&ensemble, 2).start().await;
     let writer = cluster.api(0);
@@ -159,7 +159,7 @@ async fn a_list_lacks_an_acknowledged_job_only_if_it_is_marked_stale() {
 
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_waits_for_zookeeper_and_says_which() {
+async fn server_waits_for_zookeeper() {
     let mut ensemble = servers(1).await;
     let mut cluster = options(&ensemble, 1).prepare();
     ensemble.kill(0);

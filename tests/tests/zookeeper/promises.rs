@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 #[needs(Java)]
 #[tokio::test]
-async fn the_store_in_zookeeper_passes_the_conformance_suite() {
+async fn passes_the_conformance_suite() {
     let servers = servers(1).await;
     let one = servers.connection_string();
     let first = store(&one, "conform");
@@ -29,7 +29,7 @@ async fn the_store_in_zookeeper_passes_the_conformance_suite() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn the_conformance_suite_passes_on_an_ensemble_of_three() {
+async fn conformance_with_three_servers() {
     let servers = servers(3).await;
     let followers = servers.followers().await;
     commit_at_last(&store(&followers, "jobserver/db"), "warm").await;
@@ -41,7 +41,7 @@ async fn the_conformance_suite_passes_on_an_ensemble_of_three() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_commit_and_a_read_take_so_long() {
+async fn commit_and_read_latency() {
     let servers = servers(1).await;
     let store = patient(&servers.connection_string(), "times");
     commit_at_last(&store, "c/1/pulse").await;
@@ -78,7 +78,7 @@ async fn a_commit_and_a_read_take_so_long() {
 /// another process was told of (rule B2).
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_sees_every_commit_that_was_answered_whoever_made_it() {
+async fn reads_see_every_acknowledged_commit() {
     let servers = servers(3).await;
     let writer = patient(&servers.connection_string(), "seen");
     let reader = patient(&servers.followers().await, "seen");
@@ -110,7 +110,7 @@ async fn a_read_sees_every_commit_that_was_answered_whoever_made_it() {
 /// A driver watches its own part. What others write does not reach it, and is read anew each time.
 #[needs(Java)]
 #[tokio::test]
-async fn who_watches_a_part_is_told_of_that_part_alone_and_reads_everything() {
+async fn partial_watch_reports_only_its_part() {
     let servers = servers(1).await;
     let one = servers.connection_string();
     let writer = patient(&one, "part");
@@ -141,7 +141,7 @@ async fn who_watches_a_part_is_told_of_that_part_alone_and_reads_everything() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_page_of_a_large_folder_shows_each_change_of_another_client() {
+async fn pages_show_foreign_changes() {
     let servers = servers(1).await;
     let [writer, reader] = [(); 2].map(|()| patient(&servers.connection_string(), "large"));
     let folder = Key::new("c/1/many");
@@ -174,7 +174,7 @@ async fn a_page_of_a_large_folder_shows_each_change_of_another_client() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn stores_of_different_folders_and_chroots_do_not_see_each_other() {
+async fn folders_and_chroots_are_isolated() {
     let servers = servers(1).await;
     let one = servers.connection_string();
     let a = store(&one, "a");
@@ -193,7 +193,7 @@ async fn stores_of_different_folders_and_chroots_do_not_see_each_other() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn what_one_user_made_is_closed_to_others_who_are_told_what_to_give() {
+async fn other_users_are_refused() {
     let servers = servers(1).await;
     let one = servers.connection_string();
     let folder = tempfile::tempdir().unwrap();
@@ -218,7 +218,7 @@ async fn what_one_user_made_is_closed_to_others_who_are_told_what_to_give() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_server_before_3_6_is_refused_by_name() {
+async fn old_server_is_refused() {
     let options = Options {
         servers: 1,
         is_old: true,
@@ -235,7 +235,7 @@ async fn a_server_before_3_6_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_within_the_time_of_a_call() {
+async fn absent_server_fails_in_time() {
     let port = doyen_tests::ports::free(1).unwrap()[0];
     let store = store(&format!("127.0.0.1:{port}"), "db");
     let start = Instant::now();
@@ -253,7 +253,7 @@ async fn nobody_there_is_said_within_the_time_of_a_call() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_transaction_at_its_bound_fits_and_one_over_it_is_not_sent() {
+async fn transaction_size_limit() {
     let servers = servers(1).await;
     let store = store(&servers.connection_string(), "bounds");
     commit_at_last(&store, "warm").await;
@@ -279,7 +279,7 @@ async fn a_transaction_at_its_bound_fits_and_one_over_it_is_not_sent() {
 
 #[needs(Java)]
 #[tokio::test]
-async fn a_record_of_another_program_is_read_as_written_by_nobody() {
+async fn foreign_record_has_no_writer() {
     let servers = servers(1).await;
     let one = servers.connection_string();
     let store = store(&one, "db");

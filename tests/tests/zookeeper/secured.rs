@@ -23,7 +23,7 @@ xg==
 
 #[needs(Java)]
 #[tokio::test]
-async fn tls_and_sasl_let_in_whom_they_should_and_quotas_are_told() {
+async fn tls_sasl_and_quotas() {
     let options = Options {
         servers: 1,
         is_secured: true,
@@ -100,7 +100,7 @@ async fn tls_and_sasl_let_in_whom_they_should_and_quotas_are_told() {
 /// The steps of the book's page on ZooKeeper.
 #[needs(Java)]
 #[tokio::test]
-async fn a_digest_password_is_changed_while_the_store_is_in_use() {
+async fn digest_password_changes_in_use() {
     let servers = servers(1).await;
     let address = servers.connection_string();
     let folder = tempfile::tempdir().unwrap();

@@ -142,7 +142,7 @@ async fn assert_a_job_is_told_to_name_the_file(site: &Team, api: &Api) {
 }
 
 #[tokio::test]
-async fn each_right_holds_on_every_door() {
+async fn each_right_holds_everywhere() {
     let site = Team::start(&format!("{PRIVATE}spark.contexts.common {{}}")).await;
     assert_every_route_has_a_row(&site.alice).await;
     let common = wait::until("the context common runs", SOON, async || {

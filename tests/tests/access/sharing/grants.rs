@@ -9,7 +9,7 @@ use doyen_tests::running::{Fault, send};
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
+async fn grants_are_validated_and_audited() {
     let roles: String = (0..64)
         .map(|n| format!("doyen.access.roles.r{n} = []\n"))
         .collect();
@@ -79,8 +79,9 @@ async fn a_wrong_grant_is_refused_with_its_remedy_and_a_right_one_is_audited() {
     alice.delete_context("team").await.unwrap();
 }
 
+/// Only a user who may list names learns that one is missing or hidden.
 #[tokio::test]
-async fn a_missing_or_hidden_name_is_unknown_only_to_a_user_who_may_list_names() {
+async fn unknown_names_need_list_permission() {
     let site = Team::start("").await;
     let bob = site.user("bob", &[]);
     let carol = site.server.user("carol", &["jobs"]);
@@ -97,7 +98,7 @@ async fn a_missing_or_hidden_name_is_unknown_only_to_a_user_who_may_list_names()
 }
 
 #[tokio::test]
-async fn a_grantee_is_not_misled_and_learns_no_secret() {
+async fn grantee_learns_no_secret() {
     let site = Team::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
@@ -135,7 +136,7 @@ async fn a_grantee_is_not_misled_and_learns_no_secret() {
 }
 
 #[tokio::test]
-async fn a_revocation_ends_streams_and_leaves_the_grantees_job_to_both() {
+async fn revocation_ends_streams_but_not_jobs() {
     let site = Team::start("").await;
     let alice = &site.alice;
     let token = site.server.tokens().add("bob", PERMISSIONS);
@@ -186,8 +187,9 @@ async fn a_revocation_ends_streams_and_leaves_the_grantees_job_to_both() {
     alice.delete_context("team").await.unwrap();
 }
 
+/// It stays in its owner's namespace, and roles come from every source.
 #[tokio::test]
-async fn a_grant_survives_a_restart_in_its_owners_namespace_and_roles_come_from_every_source() {
+async fn grant_survives_a_context_restart() {
     let shiro = tempfile::NamedTempFile::new().unwrap();
     let users = "[users]\nbob = pw, staff\ncarol = pw\ndave = pw\n[roles]\nstaff = data:read\n";
     std::fs::write(&shiro, users).unwrap();
@@ -225,7 +227,7 @@ async fn a_grant_survives_a_restart_in_its_owners_namespace_and_roles_come_from_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn owners_and_grants_survive_backup_and_restore() {
+async fn backup_keeps_owners_and_grants() {
     let site = Team::start(PRIVATE).await;
     let [bob, carol] = ["bob", "carol"].map(|user| site.server.tokens().add(user, PERMISSIONS));
     site.share_all("user=bob&right=see").await;
@@ -281,7 +283,7 @@ except NotFoundError:
 "#;
 
 #[tokio::test]
-async fn the_clients_share_and_list_versions() {
+async fn clients_share_and_list_versions() {
     let site = Team::start(PRIVATE).await;
     let file = site.server.tokens().path().to_str().unwrap();
     let create = |line| cli::doyen(line).args(["--file", file]).run().stdout;

@@ -11,8 +11,9 @@ fn objects(site: &Team) -> [String; 3] {
     ["contexts/team".to_owned(), "binaries/team".to_owned(), file]
 }
 
+/// The role gets an owner's rights, and the creator keeps none.
 #[tokio::test]
-async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
+async fn transfer_to_a_role() {
     let site = Team::start(PRIVATE).await;
     let alice = &site.alice;
     let bob = site.user("bob", &["etl"]);
@@ -77,7 +78,7 @@ async fn a_role_gets_an_owners_rights_and_the_creator_keeps_none() {
 }
 
 #[tokio::test]
-async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
+async fn transfer_ends_former_owners_stream() {
     let site = Team::start(PRIVATE).await;
     let bob = site.user("bob", &[]);
     let root = site.server.tokens().add("root", &["*"]);
@@ -110,7 +111,7 @@ async fn an_administrator_hands_over_and_the_former_owners_stream_ends() {
 }
 
 #[tokio::test]
-async fn contexts_of_the_site_and_of_one_job_are_not_handed_over() {
+async fn configured_and_adhoc_contexts_stay() {
     let site = Team::start("spark.contexts.common.doyen.engine = process\n").await;
     let admin = site.server.user("root", &["*"]);
     let running = async || {
@@ -136,7 +137,7 @@ async fn contexts_of_the_site_and_of_one_job_are_not_handed_over() {
 }
 
 #[tokio::test]
-async fn a_context_reads_the_private_files_of_its_new_owner_only() {
+async fn file_access_follows_new_owner() {
     let site = Team::start(PRIVATE).await;
     let [bob, carol] = ["bob", "carol"].map(|name| site.user(name, &[]));
     let his = send(&bob, "POST /data/his", "x").await.json();
@@ -160,8 +161,9 @@ async fn a_context_reads_the_private_files_of_its_new_owner_only() {
     bob.delete_context("team").await.unwrap();
 }
 
+/// The new owner has the stored name, also after the context's end.
 #[tokio::test]
-async fn with_proxy_users_the_new_owner_has_the_stored_name_also_after_the_end() {
+async fn transfer_with_proxy_users() {
     let site = Team::start("access-control.shiro.use-as-proxy-user = on\n").await;
     let bob = site.user("bob", &[]);
     expect(&site.alice, "PUT /contexts/team/owner?user=bob", 200).await;

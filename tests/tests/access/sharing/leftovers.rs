@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use std::fs::File;
 
 #[tokio::test]
-async fn livy_names_are_each_owners_where_uploads_are_private() {
+async fn livy_names_are_per_owner() {
     let site = Team::start(PRIVATE).await;
     let request = r#"{"name": "nightly", "conf": {"spark.home": "/nonexistent"}}"#;
     for api in [&site.alice, &site.user("bob", &[])] {
@@ -49,7 +49,7 @@ async fn create_etl(api: &Api) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test]
-async fn hive_tables_stay_with_the_owner_when_another_takes_the_name() {
+async fn hive_tables_stay_with_owner() {
     let site = Team::start("").await;
     let bob = site.user("bob", &[]);
     for (api, sql, words) in [
@@ -67,7 +67,7 @@ async fn hive_tables_stay_with_the_owner_when_another_takes_the_name() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test]
-async fn a_revocation_ends_an_attached_session_and_its_python_thread() {
+async fn revocation_ends_attached_session() {
     let site = Team::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
@@ -103,7 +103,7 @@ async fn a_revocation_ends_an_attached_session_and_its_python_thread() {
 }
 
 #[tokio::test]
-async fn a_starting_server_finds_the_owners_of_warehouses_that_are_kept_by_name() {
+async fn start_finds_owners_of_warehouses() {
     let mut cluster = Fixture::servers(1)
         .login("ann")
         .settings("spark.contexts.common.doyen.engine = process\n")

@@ -5,7 +5,7 @@ use doyen_tests::fixtures::SOON;
 use serde_json::json;
 
 #[tokio::test]
-async fn a_user_cannot_stop_reset_or_replace_a_configured_context() {
+async fn users_cannot_change_configured_context() {
     let site = Team::start("spark.contexts.common { doyen.engine = process }").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);

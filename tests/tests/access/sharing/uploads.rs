@@ -6,7 +6,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 #[tokio::test]
-async fn by_default_anybody_replaces_a_binary_and_lists_show_who_did() {
+async fn anybody_replaces_binaries_by_default() {
     let site = Team::start("").await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);
@@ -47,7 +47,7 @@ async fn by_default_anybody_replaces_a_binary_and_lists_show_who_did() {
 }
 
 #[tokio::test]
-async fn a_protected_binary_has_one_owner_however_many_upload_it_first() {
+async fn racing_uploads_leave_one_owner() {
     let site = Team::start("doyen.access.uploads = protected").await;
     let users: Vec<_> = (0..8).map(|n| site.user(&format!("u{n}"), &[])).collect();
     let replies = join_all(
@@ -93,7 +93,7 @@ async fn a_protected_binary_has_one_owner_however_many_upload_it_first() {
 }
 
 #[tokio::test]
-async fn a_checksum_gives_no_right_to_a_private_upload() {
+async fn checksum_gives_no_access() {
     let site = Team::start(PRIVATE).await;
     let alice = &site.alice;
     let bob = site.user("bob", &[]);

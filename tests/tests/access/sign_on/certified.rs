@@ -64,7 +64,7 @@ async fn log_in_fail_over_and_log_out(settings: &str) {
 
 #[needs(Heavy, OidcProvider)]
 #[tokio::test]
-async fn a_login_at_a_certified_provider_survives_a_failover() {
+async fn login_survives_a_failover() {
     tokio::join!(
         log_in_fail_over_and_log_out("claims-from = userinfo"),
         log_in_fail_over_and_log_out("parameters.resource = \"urn:doyen\""),

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn id_tokens_and_user_info_are_checked_at_login_and_renewal() {
+async fn id_tokens_and_user_info() {
     let settings =
         "oidc { console.parameters.max_age = 600, required-claims.groups = [a, analysts] }";
     let (site, provider) = SignOnServers::start(Vendor::Okta, settings).await;
@@ -66,7 +66,7 @@ async fn id_tokens_and_user_info_are_checked_at_login_and_renewal() {
 }
 
 #[tokio::test]
-async fn another_claim_stands_in_only_for_a_missing_audience() {
+async fn fallback_claim_for_missing_audience() {
     let (site, provider) = SignOnServers::start(Vendor::Cognito, "").await;
     for (claims, words) in [
         (json!({"client_id": "another"}), "claims-from = id-token"),
@@ -79,8 +79,9 @@ async fn another_claim_stands_in_only_for_a_missing_audience() {
     }
 }
 
+/// Until that is turned off. Missing groups are reported.
 #[tokio::test]
-async fn groups_grant_by_name_until_that_is_turned_off_and_missing_ones_are_reported() {
+async fn groups_grant_roles_by_name() {
     let (site, provider) = SignOnServers::start(Vendor::Entra, "oidc.roles-claim = groups").await;
     site.wait_for_log("doyen.access.role-names-grant: a role or group in the claim groups")
         .await;

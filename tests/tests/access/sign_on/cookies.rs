@@ -18,9 +18,10 @@ use doyen_tests::wait;
 use futures_util::future::join_all;
 use serde_json::json;
 
+/// It moves once all servers can read it there, and then outlasts its server.
 #[needs(Heavy, Release0_4_0)]
 #[tokio::test]
-async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_server() {
+async fn login_moves_into_the_store() {
     let mut site = SignOnServers::prepare(2);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     let config = site.server.server(0).config.clone();
@@ -58,7 +59,7 @@ async fn a_login_moves_into_the_store_once_all_servers_read_it_and_outlasts_its_
 }
 
 #[tokio::test]
-async fn tabs_that_renew_together_at_two_servers_use_no_refresh_token_twice() {
+async fn concurrent_renewals_reuse_no_token() {
     let mut site = SignOnServers::prepare(2);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     (0..2).for_each(|index| site.configure(index, &provider.settings()));
@@ -89,7 +90,7 @@ async fn read(store: &EmbeddedStore, key: &Key) -> Snapshot {
 
 #[needs(Heavy)]
 #[tokio::test]
-async fn stored_logins_are_limited_in_number_size_and_age() {
+async fn stored_logins_have_limits() {
     let (mut site, provider) = SignOnServers::start(Vendor::Entra, "").await;
     let first = site.log_in().await;
     let second = site.log_in().await;
@@ -129,7 +130,7 @@ async fn stored_logins_are_limited_in_number_size_and_age() {
 
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_logout_during_an_outage_takes_effect_afterwards() {
+async fn logout_during_an_outage() {
     let mut store = Postgres::start().await.unwrap();
     let mut site = SignOnServers::prepare(1);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;

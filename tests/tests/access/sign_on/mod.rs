@@ -110,7 +110,7 @@ impl SignOnServers {
 }
 
 #[tokio::test]
-async fn each_recipe_logs_in_renews_and_logs_out() {
+async fn every_recipe_works() {
     let version_1 =
         "oidc { audience = \"api://API_ID\", console.parameters.resource = \"api://API_ID\" }";
     // The last column is what the API answers to the access token and to the ID token.

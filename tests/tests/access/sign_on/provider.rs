@@ -34,8 +34,9 @@ impl SignOnServers {
     }
 }
 
+/// They outlast an outage, but neither their withdrawal nor their maximum age.
 #[tokio::test]
-async fn keys_outlast_an_outage_but_neither_their_withdrawal_nor_their_age() {
+async fn lifetime_of_signing_keys() {
     let outage = async {
         let (site, provider) = SignOnServers::start(Vendor::Auth0, FREQUENT).await;
         let agent = site.log_in().await;
@@ -65,7 +66,7 @@ async fn keys_outlast_an_outage_but_neither_their_withdrawal_nor_their_age() {
 }
 
 #[tokio::test]
-async fn a_replaced_secret_is_used_at_once_and_as_the_provider_asks() {
+async fn replaced_secret_applies_at_once() {
     let mut site = SignOnServers::prepare(1);
     let provider = Provider::start(Vendor::Entra, &site.url(0, "")).await;
     provider.change(|mock| {
@@ -85,7 +86,7 @@ async fn a_replaced_secret_is_used_at_once_and_as_the_provider_asks() {
 }
 
 #[tokio::test]
-async fn doctor_names_what_the_provider_would_refuse() {
+async fn doctor_predicts_refusals() {
     let site = SignOnServers::prepare(1);
     let provider = Provider::start(Vendor::Auth0, &site.url(0, "")).await;
     site.configure(0, &provider.settings());

@@ -23,7 +23,7 @@ impl SignOnServers {
 
 #[needs(Heavy)]
 #[tokio::test]
-async fn a_login_outlasts_an_id_token_that_is_not_renewed_while_user_info_confirms_it() {
+async fn user_info_extends_a_login() {
     let sources = ["access-token", "id-token", "userinfo"];
     join_all(sources.map(async |source| {
         // Without an audience, its access tokens are opaque.
@@ -59,9 +59,10 @@ async fn a_login_outlasts_an_id_token_that_is_not_renewed_while_user_info_confir
     .await;
 }
 
+/// A dead one is no outage, and a used one is not sent again.
 #[needs(Heavy)]
 #[tokio::test]
-async fn a_dead_refresh_token_is_no_outage_and_a_used_one_is_not_sent_again() {
+async fn dead_or_used_refresh_token() {
     let (site, provider) = SignOnServers::start(Vendor::Okta, "").await;
     let mut agent = site.stored_login().await;
     provider.change(|mock| mock.id_token = json!({"iss": "another"}));

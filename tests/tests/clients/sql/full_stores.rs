@@ -9,7 +9,7 @@ use doyen_tests::wait;
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_are_the_same_after_they_have_moved_to_the_binary_store() {
+async fn rows_move_to_binary_store() {
     let site = SqlServers::start(Need::Spark.python(), 1, "doyen.store-budget = 512k", &[]).await;
     let query = "select id, md5(string(id)) from range(200)";
     let first = site.run(query).await;
@@ -42,9 +42,10 @@ async fn rows_are_the_same_after_they_have_moved_to_the_binary_store() {
     site.stop().await;
 }
 
+/// The failure names the cause, and the quota is free again.
 #[needs(Heavy, Spark, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_query_that_uses_up_a_quota_fails_with_the_cause_and_frees_it() {
+async fn exhausted_quota_fails_the_query() {
     let hdfs = Hdfs::start(hdfs::Options::default(), &mut |_| ())
         .await
         .unwrap();

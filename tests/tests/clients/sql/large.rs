@@ -17,7 +17,7 @@ const WIDE: &str = "select id, repeat(uuid(), 28) as text from range(0, 40000, 1
 
 #[needs(Heavy, Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
+async fn ten_million_rows_small_heap() {
     let times = format!(
         "akka.http.server {{ request-timeout = 10s, idle-timeout = {}s }}",
         IDLE_TIMEOUT.as_secs()
@@ -49,7 +49,7 @@ async fn ten_million_rows_pass_a_small_heap_and_a_reader_who_stalls() {
 
 #[needs(Heavy, Spark, Clients)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_from_cluster_mode_outlive_a_server_and_a_backup() {
+async fn rows_outlive_server_and_backup() {
     let spark_python = Need::Spark.python();
     let folder = tempfile::tempdir().unwrap();
     let spark = Standalone::start(&spark_python, &Host::local(), folder.path()).await;

@@ -187,7 +187,7 @@ async fn queries_run_on_spark_4() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_query_is_refused_with_its_cause() {
+async fn non_queries_are_refused() {
     let cluster = cluster(1).await;
     let api = cluster.api(0);
     prepare_process_context(&api).await.unwrap();

@@ -195,19 +195,19 @@ async fn doors_and_restart(python: PathBuf) {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_door_warns_and_a_lost_table_is_built_again() {
+async fn lost_table_warns_and_is_rebuilt() {
     doors_and_restart(Need::Spark.python()).await;
 }
 
 #[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lost_tables_are_built_again_on_spark_4() {
+async fn lost_tables_on_spark_4() {
     doors_and_restart(Need::Spark4.python()).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_embedded_metastore_warns_with_several_servers() {
+async fn embedded_metastore_with_several_servers() {
     let site = SqlServers::without_context(Need::Spark.python(), 2, "").await;
     let words = "embedded metastore in one server's data directory";
     let line = "contexts create sql --set spark.session.hive.enabled=true";
@@ -246,7 +246,7 @@ async fn metastore(site: &SqlServers) -> (Started, String) {
 /// A local folder stands for HDFS. The second context has another name, and so no folder of the first.
 #[needs(Heavy, Spark, Jdk)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_tables_of_the_books_examples_outlive_their_context() {
+async fn book_examples_outlive_their_context() {
     let small = "spark.context-settings.spark.databricks.delta.snapshotPartitions = 1";
     let site = SqlServers::without_context(Need::Spark.python(), 2, small).await;
     let user = &site.user;

@@ -123,7 +123,7 @@ async fn run_container(site: &OnKubernetes, pod: &Value, secrets: &[Value]) -> R
 
 #[needs(Heavy, Spark, Kubernetes)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pods_get_secret_variables_that_no_specification_shows() {
+async fn variables_stay_out_of_specifications() {
     let site = OnKubernetes::start().await;
     site.grant_the_books_role().await;
     let client = [

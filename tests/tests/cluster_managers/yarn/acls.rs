@@ -51,7 +51,7 @@ pub(super) async fn queue_and_kill(
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_by_user_shows_the_applications_of_proxy_users_too() {
+async fn list_includes_proxy_users() {
     let site = OnYarn::start_with(&with_acls(&[BY_USER]), &[]).await;
     let how = queue_and_kill(&site, "proxied", AS_ANNA).await;
     assert!(how.contains("killed by user anna"), "{how}");
@@ -59,7 +59,7 @@ async fn a_list_by_user_shows_the_applications_of_proxy_users_too() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_that_hides_the_application_fails_the_creation_after_one_submission() {
+async fn hidden_application_fails_the_creation() {
     let options = with_acls(&[BY_USER, NO_PSEUDO_AUTHENTICATION]);
     let site = OnYarn::start_with(&options, &[]).await;
     assert_refused(&site.api, "hidden", &[], BY_USER.0).await;
@@ -68,7 +68,7 @@ async fn a_list_that_hides_the_application_fails_the_creation_after_one_submissi
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kill_that_the_rest_api_denies_goes_over_rpc() {
+async fn denied_kill_falls_back_to_rpc() {
     let site = OnYarn::start_with(&with_acls(&[NO_PSEUDO_AUTHENTICATION]), &[]).await;
     let how = queue_and_kill(&site, "proxied", AS_ANNA).await;
     assert!(how.contains("killed by user anna"), "{how}");
@@ -76,7 +76,7 @@ async fn a_kill_that_the_rest_api_denies_goes_over_rpc() {
 
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_kerberos_and_an_open_web_port_the_contexts_principal_kills() {
+async fn context_principal_kills_with_kerberos() {
     let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
     let keytab = |name| {
         let file = kerberos.keytab(name, Duration::from_secs(3600)).unwrap();

@@ -228,9 +228,10 @@ fn expiry(config: &Value) -> Option<OffsetDateTime> {
     Some(OffsetDateTime::parse(config["tokensExpireAt"].as_str()?, &Rfc3339).unwrap())
 }
 
+/// A context outlives its first tokens. One of a proxy user reports their end.
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_outlives_its_first_tokens_and_one_of_a_proxy_user_reports_their_end() {
+async fn expiry_of_delegation_tokens() {
     let secured = Secured::start(&manual()).await;
     assert_eq!(expiry(&secured.create("own", &[]).await), None);
     // A worker on another host does not have the server's file.
@@ -269,7 +270,7 @@ async fn a_context_outlives_its_first_tokens_and_one_of_a_proxy_user_reports_the
 
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_policy_gets_a_proxy_user_new_tokens() {
+async fn restart_renews_proxy_user_tokens() {
     let secured = Secured::start(&manual()).await;
     let settings = [AS_ANNA, ("doyen.restart.policy", "on-failure")];
     let first = expiry(&secured.create("proxied", &settings).await).unwrap();
@@ -292,9 +293,10 @@ async fn a_restart_policy_gets_a_proxy_user_new_tokens() {
     );
 }
 
+/// It serves both deploy modes, but no proxy user.
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_direct_access_the_stores_keytab_serves_both_deploy_modes_but_no_proxy_user() {
+async fn store_keytab_with_direct_access() {
     let secured = Secured::start(&manual()[..1]).await;
     for mode in ["client", "cluster"] {
         let config = secured.create(mode, &[(CLIENT_MODE.0, mode)]).await;
@@ -323,7 +325,7 @@ async fn with_direct_access_the_stores_keytab_serves_both_deploy_modes_but_no_pr
 
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proxy_user_in_client_mode_runs_on_the_servers_ticket_with_warnings() {
+async fn client_mode_proxy_user_warns() {
     let secured = Secured::start(&manual()[..2]).await;
     let api = &secured.site.api;
     let keytab = secured.keytabs.join("submitter.keytab");

@@ -53,7 +53,7 @@ async fn assert_right(kubernetes: &Kubernetes, question: &str, is_allowed: bool)
 
 #[needs(Heavy, Kubernetes, Helm)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_to_a_namespace_for_drivers_takes_the_servers_secrets_from_jobs() {
+async fn driver_namespace_hides_server_secrets() {
     let folder = tempfile::tempdir().unwrap();
     let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let upgrade = |values: &str| {
@@ -268,7 +268,7 @@ async fn driver_command(
 
 #[needs(Heavy, Spark, Kubernetes, Helm)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_context_is_confined_to_pods_that_the_level_restricted_admits() {
+async fn pods_meet_the_restricted_level() {
     let python = Need::Spark.python();
     let folder = tempfile::tempdir().unwrap();
     let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();

@@ -73,7 +73,7 @@ async fn wait_for_objects(kubernetes: &Kubernetes, kind: &str, count: usize) -> 
 
 #[needs(Heavy, Spark, Kubernetes, Kubectl, Helm)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_servers_pod_owns_its_executors_and_the_role_lets_a_context_delete_them() {
+async fn server_pod_owns_its_executors() {
     let folder = tempfile::tempdir().unwrap();
     let kubernetes = Kubernetes::start(folder.path(), &mut |_| ()).await.unwrap();
     let install = format!(

@@ -107,7 +107,7 @@ async fn count_words(site: &FeatureUpgrade, context: &str) {
 
 #[needs(Heavy, Release1b809747, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_1b809747_sessions_rows_grants_quotas_and_spares_stay_in_use() {
+async fn from_1b809747_features_stay_usable() {
     let released = Release::Commit1b809747.program().unwrap();
     // A spare fits the servers of one version number. Under another, it is replaced.
     let versions_differ = operator::version_of(&released) != operator::version_of(find_doyen());
@@ -175,9 +175,10 @@ async fn from_1b809747_sessions_rows_grants_quotas_and_spares_stay_in_use() {
     workload.finish(site).await;
 }
 
+/// New features cover old objects, and leave a way back.
 #[needs(Heavy, Release0_3_0, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_3_0_new_features_cover_old_objects_and_leave_a_way_back() {
+async fn from_0_3_0_and_back() {
     let released = Release::V0_3_0.program().unwrap();
     let mut site = FeatureUpgrade::start(&released, "").await;
     // 0.3.0 records no uploader of a binary.
