@@ -11,7 +11,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The name of the binary of jobs that are over at once.
+/// The binary whose jobs finish at once.
 pub(super) const QUICK_BINARY: &str = "quick";
 /// The name of the jar of Scala jobs.
 const JAR: &str = "scala-examples";
@@ -20,7 +20,7 @@ pub(super) const SPARK_SOON: Duration = Duration::from_secs(300);
 /// How many words are shown, and how long a word must be to say something about the text.
 const TOP: usize = 10;
 const LETTERS_MIN: usize = 5;
-/// What is counted.
+/// The text whose words are counted.
 const TEXT: &str = "demo/text/declaration-of-independence.txt";
 const SOURCE: &str = "The most frequent words of five letters and more in the Declaration of \
                       Independence (Thomas Jefferson and the Second Continental Congress, 1776; \
@@ -48,7 +48,7 @@ impl Work {
         })
     }
 
-    /// What is counted, and whose it is.
+    /// Names the text and its source.
     pub(super) const fn source(&self) -> &'static str {
         SOURCE
     }
@@ -82,8 +82,8 @@ impl Work {
         }
     }
 
-    /// Counts the words of the text; the most frequent ones. On Spark a Scala job counts, and a
-    /// Python job reads what that has cached.
+    /// Counts the words of the text, and returns the most frequent ones. On Spark a Scala job
+    /// counts, and a Python job reads what that has cached.
     ///
     /// # Errors
     /// A job fails, or its result is no table of counts.
@@ -121,7 +121,7 @@ impl Work {
         top(&report["result"]).with_context(|| format!("no table of counts: {report}"))
     }
 
-    /// Starts the job that lasts; its id.
+    /// Starts the long job, and returns its id.
     ///
     /// # Errors
     /// It is refused.
@@ -145,8 +145,8 @@ fn executable(name: &str) -> Result<Vec<u8>> {
     fs::read(&path).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// The most frequent words of an object of counts. Words are told apart as the job does it; here
-/// they lose the signs around them and their capitals, so that `Laws,` and `laws` are one.
+/// The most frequent words of an object of counts. The job splits the words; here they lose their
+/// punctuation and capitals, so that `Laws,` and `laws` count as one.
 fn top(result: &Value) -> Option<Vec<(String, u64)>> {
     let mut counts = std::collections::BTreeMap::<String, u64>::new();
     for (word, count) in result.as_object()? {

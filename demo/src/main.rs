@@ -23,10 +23,10 @@ use xtask::demo::{Engine, Options};
 
 /// How long the long job lasts: it must outlive the failover and the killed server's return.
 const LONG_JOB_SECONDS: u64 = 20;
-/// Calls before the fault, and after it before the server is started again.
+/// How long requests run before the fault, and after it until the server is restarted.
 const BEFORE: Duration = Duration::from_secs(1);
 const AFTER: Duration = Duration::from_secs(3);
-/// The context of jobs that are over at once.
+/// The context of the jobs that finish at once.
 const QUICK: &str = "quick";
 /// The context of the main jobs.
 const MAIN: &str = "demo";
@@ -173,7 +173,7 @@ async fn play(cluster: &mut Cluster, work: &Work) -> Result<Findings> {
     Ok(findings)
 }
 
-/// The oldest server, and what it is in words.
+/// The oldest server, and a description of it.
 async fn oldest(cluster: &Cluster) -> Result<(usize, &'static str)> {
     let state = cluster.state(0).await?;
     let oldest = state.members.iter().find(|member| member.age == Some(0));
@@ -181,7 +181,7 @@ async fn oldest(cluster: &Cluster) -> Result<(usize, &'static str)> {
     let index = (0..cluster.len())
         .find(|index| Some(cluster.server(*index).address()) == oldest)
         .with_context(|| format!("none of the servers is the oldest: {state:?}"))?;
-    // The office may have moved on a busy machine.
+    // The singleton may have moved on a busy machine.
     let role = if state.holder == oldest {
         "the oldest, which holds the singleton"
     } else {
@@ -190,7 +190,7 @@ async fn oldest(cluster: &Cluster) -> Result<(usize, &'static str)> {
     Ok((index, role))
 }
 
-/// The server that will be killed, as it was.
+/// The state of the server that will be killed, before the fault.
 struct Faulted {
     address: String,
     pid: u32,
@@ -225,7 +225,7 @@ async fn kill_under_load(
 ) -> Result<(Moment, Vec<Sample>)> {
     let targets = cluster.targets(survivors);
     let plan = Plan {
-        // At each of two survivors in turn: one in 10 ms.
+        // Each of the two survivors gets a request in turn, so there is one every 10 ms.
         deciding: Duration::from_millis(20),
         contexts: Some(Duration::from_secs(1)),
         jobs: Some(Jobs {

@@ -82,7 +82,7 @@ pub(super) fn use_the_servers(cluster: Cluster) {
     let folder = cluster.keep();
     let first = ports[0];
     let second = ports[1];
-    // Each line that is set in works as it stands; a test follows them.
+    // Each indented line runs as printed; a test executes them.
     say::line(format!(
         "\nLeft up. Folder: {}; servers: {}\n\
          \x20 curl -s http://127.0.0.1:{first}/cluster\n\

@@ -1,4 +1,4 @@
-//! What happened around the kill, in order, from the survivors' logs and the calls' own times.
+//! The timeline of the kill, from the survivors' logs and the times of the requests.
 
 use super::Moment;
 use doyen_tests::cluster::Cluster;

@@ -58,7 +58,7 @@ fn commands_printed_by_keep_work() {
     assert!(!folder.exists(), "{} is left", folder.display());
 }
 
-/// Ends what works with this folder, also when the test fails.
+/// Kills the processes that use this folder, also when the test fails.
 struct Swept<'a>(&'a Path);
 
 impl Drop for Swept<'_> {
@@ -67,7 +67,7 @@ impl Drop for Swept<'_> {
     }
 }
 
-/// What a command that ended well said.
+/// The output of a command that must succeed.
 fn told(output: &Output) -> String {
     let words = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{words}");

@@ -41,7 +41,7 @@ pub struct MemberState {
     pub status: String,
     /// In lower case: `server` or `driver`.
     pub role: String,
-    /// Whether the server hears it.
+    /// Whether the server can reach it.
     pub reachable: bool,
     /// Its place in the order of age, 0 for the oldest; drivers have none.
     pub age: Option<u64>,
@@ -75,7 +75,7 @@ impl ClusterState {
     /// Whether exactly these servers are members, all Up and reachable, one of them the holder.
     ///
     /// # Errors
-    /// What is not so.
+    /// Names the condition that does not hold.
     pub fn all_up(&self, addresses: &[String]) -> Result<()> {
         let servers: Vec<&MemberState> =
             self.members.iter().filter(|m| m.role != "driver").collect();
@@ -170,7 +170,7 @@ impl Api {
     /// Whether `/readyz` says 200.
     ///
     /// # Errors
-    /// What it says instead.
+    /// Another response, which the error shows.
     pub async fn ready(&self) -> Result<()> {
         let reply = self.get("/readyz").await?;
         ensure!(reply.status == 200, reply.brief());
@@ -185,7 +185,7 @@ impl Api {
         ClusterState::parse(&self.get("/cluster").await?.expect(&[200])?.json())
     }
 
-    /// Uploads a binary of this media type; its answer.
+    /// Uploads a binary of this media type, and returns the response.
     ///
     /// # Errors
     /// The transport fails.
@@ -232,7 +232,7 @@ impl Api {
             .map(drop)
     }
 
-    /// Creates a context; its answer.
+    /// Creates a context, and returns the response.
     ///
     /// # Errors
     /// The transport fails.
@@ -255,7 +255,7 @@ impl Api {
             .map(drop)
     }
 
-    /// Deletes a context; its answer.
+    /// Deletes a context, and returns the response.
     ///
     /// # Errors
     /// The transport fails.
@@ -264,7 +264,7 @@ impl Api {
             .await
     }
 
-    /// Starts a job; its answer.
+    /// Starts a job, and returns the response.
     ///
     /// # Errors
     /// The transport fails.
@@ -277,7 +277,7 @@ impl Api {
         self.call(Call::post(path("/jobs", query), body)).await
     }
 
-    /// Starts a job in a context and does not wait for its result; its id.
+    /// Starts a job in a context and does not wait for its result; returns its id.
     ///
     /// # Errors
     /// Anything but 202.
@@ -332,7 +332,7 @@ impl Api {
             .json())
     }
 
-    /// Waits until a job is in this state; its report.
+    /// Waits until a job is in this state; returns its report.
     ///
     /// # Errors
     /// It is not within `limit`, or ends in another state.

@@ -28,10 +28,10 @@ time.sleep(3600)
 /// Returns a job's log once it has this text so often.
 ///
 /// # Errors
-/// It does not in time.
+/// The text does not appear in time.
 ///
 /// # Panics
-/// The job ends without it.
+/// The job ends without the text.
 pub async fn logged(api: &Api, job: &str, text: &str, count: usize) -> Result<String> {
     wait::until(text, SOON, async || {
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
@@ -67,7 +67,7 @@ pub async fn kill(api: &Api, job: &str) -> Result<Ended> {
 /// A request fails.
 ///
 /// # Panics
-/// It does not.
+/// A check fails.
 pub async fn check_script_stop(
     api: &Api,
     context: Option<&str>,
@@ -114,7 +114,7 @@ async fn check_stop(api: &Api, mut application: Value) -> Result<String> {
 /// A request fails.
 ///
 /// # Panics
-/// It does not.
+/// A check fails.
 pub async fn check_supervision(api: &Api, context: Option<&str>) -> Result<()> {
     let file = upload(api, "fails.py", "print('it runs')\nraise SystemExit(7)").await?;
     let with = |conf| json!({"file": file, "context": context, "supervise": true, "conf": conf});

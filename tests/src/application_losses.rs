@@ -1,4 +1,4 @@
-//! What an application must be told wherever it runs: which output is deleted, and why it hangs.
+//! What an application must report wherever it runs: which output is deleted, and why it hangs.
 
 use crate::api::Api;
 use crate::application_control::{kill, logged};
@@ -85,7 +85,7 @@ raise KeyError('k')
 /// A request fails.
 ///
 /// # Panics
-/// It is not.
+/// A check fails.
 pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
     let zip = |name: &str, text: &str| wheel::zip(&[(name.to_owned(), text.into())]);
     let application = json!({
@@ -148,7 +148,7 @@ pub async fn check_left_files(api: &Api, context: Option<&str>) -> Result<()> {
 /// A request fails.
 ///
 /// # Panics
-/// It is not.
+/// A check fails.
 pub async fn check_background_processes(api: &Api, context: Option<&str>) -> Result<()> {
     let file = upload(api, "detaches.py", DETACHES).await?;
     let args = Vec::from_iter(context.is_none().then_some("own"));
@@ -202,13 +202,14 @@ pub async fn check_archive_of_context(api: &Api, context: &str) -> Result<()> {
     Ok(())
 }
 
-/// A killed script is told what it leaves, and its report says whether it has obeyed SIGTERM.
+/// A killed script is warned of the files that it leaves, and its report says whether it has obeyed
+/// SIGTERM.
 ///
 /// # Errors
 /// A request fails.
 ///
 /// # Panics
-/// It is not.
+/// A check fails.
 pub async fn check_kill(api: &Api, context: Option<&str>) -> Result<()> {
     let file = upload(api, "waits.py", WAITS).await?;
     for (rung, args) in [("terminated", json!([])), ("killed", json!(["ignores"]))] {
@@ -232,7 +233,7 @@ pub async fn check_kill(api: &Api, context: Option<&str>) -> Result<()> {
 /// A request fails.
 ///
 /// # Panics
-/// It does not.
+/// A check fails.
 pub async fn check_remaining_threads(
     api: &Api,
     jar: Option<&str>,

@@ -56,7 +56,7 @@ impl Ended {
     }
 }
 
-/// Returns what names the file in an application.
+/// Uploads a file, and returns the reference by which an application names it.
 ///
 /// # Errors
 /// The server does not store it.
@@ -129,7 +129,7 @@ pub async fn upload_jar(api: &Api, job_api: &JobApi) -> Result<String> {
 /// A request fails.
 ///
 /// # Panics
-/// It does not.
+/// A check fails.
 pub async fn check_script(api: &Api, context: Option<&str>) -> Result<()> {
     let archive = wheel::zip(&[("inner.txt".to_owned(), b"packed".to_vec())])?;
     let application = json!({
@@ -158,7 +158,7 @@ pub async fn check_script(api: &Api, context: Option<&str>) -> Result<()> {
 /// A request fails.
 ///
 /// # Panics
-/// It does not.
+/// A check fails.
 pub async fn check_class(api: &Api, jar: &str, context: Option<&str>) -> Result<Ended> {
     let ended = run(
         api,

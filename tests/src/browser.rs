@@ -17,7 +17,7 @@ pub const CHROMIUM: &str = "/usr/bin/chromium";
 pub const CHROMEDRIVER: &str = "/usr/bin/chromedriver";
 /// A driver answers soon after its start, even on a busy machine.
 const START: Duration = Duration::from_secs(30);
-/// The browser asks nobody for anything, and needs neither a sandbox nor a graphics card.
+/// The browser makes no background requests, and needs neither a sandbox nor a graphics card.
 const FLAGS: [&str; 10] = [
     "--headless",
     "--no-sandbox",
@@ -50,7 +50,7 @@ pub struct Browser {
 }
 
 impl Drop for Browser {
-    /// A test that failed did not close it: a driver that is killed leaves its browser behind.
+    /// A failed test has not closed the browser, and killing the driver would leave it running.
     fn drop(&mut self) {
         if let Some(pid) = self.pid.take() {
             // It has ended already: there is nothing left to do.
@@ -63,7 +63,7 @@ impl Browser {
     /// Starts a driver on a free port, and a browser with an empty profile in `folder`.
     ///
     /// # Errors
-    /// They do not start; the failure tells what the driver said.
+    /// They do not start; the error has the driver's output.
     pub async fn start(folder: &Path) -> Result<Self> {
         let port = ports::free(1)?[0];
         let mut command = Command::new(CHROMEDRIVER);
@@ -176,7 +176,7 @@ impl Browser {
     /// Waits until this JavaScript expression is true in the page.
     ///
     /// # Errors
-    /// It is not in time; the failure has the page's text.
+    /// It is not in time; the error has the page's text.
     pub async fn wait_for(&self, expression: &str) -> Result<()> {
         let probe = format!("Boolean({expression}) || document.body.innerText");
         wait::until(expression, SOON, async || match self.eval(&probe).await {
@@ -231,7 +231,7 @@ impl Browser {
         Ok(lines.iter().map(text).collect())
     }
 
-    /// The browser's process; none if the driver did not tell it.
+    /// The browser's pid, if the driver has reported it.
     #[must_use]
     pub const fn pid(&self) -> Option<u32> {
         self.pid

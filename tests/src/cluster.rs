@@ -22,12 +22,12 @@ use std::process::ExitStatus;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Founding takes at most the seeds' turns (rule F3), joining one more contact; the rest is for
-/// a busy machine.
+/// Bootstrapping takes at most the seeds' turns (rule F3), and joining one more contact; the rest
+/// is for a busy machine.
 const UP_WITHIN: Duration = Duration::from_secs(120);
 /// Drain 2 s, leave at most 10 s, and something for a busy machine.
 pub const STOP_WITHIN: Duration = Duration::from_secs(60);
-/// What takes a moment, on a busy machine.
+/// The timeout of a quick step on a busy machine.
 const SOON: Duration = Duration::from_secs(60);
 /// A store that nobody uses ends by itself after 30 s.
 const GONE_WITHIN: Duration = Duration::from_secs(25);
@@ -35,7 +35,7 @@ const GONE_WITHIN: Duration = Duration::from_secs(25);
 /// The variable that sets `doyen.driver-access` for every cluster that does not set it itself.
 pub const DRIVER_ACCESS: &str = "DOYEN_TEST_DRIVER_ACCESS";
 
-/// What would lead servers to the user's own Spark, or even to a real cluster.
+/// Variables that would lead servers to the user's own Spark, or even to a real cluster.
 const OWN_SPARK: [&str; 7] = [
     "SPARK_HOME",
     "SPARK_CONF_DIR",
@@ -176,7 +176,7 @@ impl Cluster {
     /// Prepares and starts all servers, and waits until all are Up.
     ///
     /// # Errors
-    /// A server ends or is not Up in time; the failure shows the ends of the logs.
+    /// A server ends or is not Up in time; the error shows the ends of the logs.
     pub async fn start(options: Options) -> Result<Self> {
         let mut cluster = Self::prepare(options)?;
         cluster.start_all().await?;
@@ -348,7 +348,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Which server holds the office, as another or itself says.
+    /// The index of the singleton holder, as the first running server that knows one reports it.
     ///
     /// # Errors
     /// No running server names a holder within a minute.
@@ -377,7 +377,7 @@ impl Cluster {
     /// holder among them. Fails early when one of them ends.
     ///
     /// # Errors
-    /// Not in time; the failure shows the ends of the logs.
+    /// Not in time; the error shows the ends of the logs.
     pub async fn wait_up(&mut self, indices: &[usize]) -> Result<()> {
         let addresses: Vec<String> = indices.iter().map(|i| self.servers[*i].address()).collect();
         let apis: Vec<Api> = indices.iter().map(|i| self.api(*i)).collect();
@@ -433,17 +433,17 @@ impl Cluster {
         process.send(fault)
     }
 
-    /// Waits for the end of a server that was told to end.
+    /// Waits until a server that was signalled has exited.
     ///
     /// # Errors
-    /// It runs on.
+    /// It still runs after `limit`.
     pub async fn reap(&mut self, index: usize, limit: Duration) -> Result<ExitStatus> {
         let status = self.servers[index].process()?.wait(limit).await?;
         self.servers[index].running = None;
         Ok(status)
     }
 
-    /// Stops a server in order, with SIGTERM.
+    /// Stops a server gracefully, with SIGTERM.
     ///
     /// # Errors
     /// It does not end in time.
@@ -452,8 +452,8 @@ impl Cluster {
         self.reap(index, STOP_WITHIN).await
     }
 
-    /// Stops all servers in order, the store after them; what then still works with the folder is
-    /// left over: returned, and killed.
+    /// Stops all servers gracefully, and then the store. Kills and returns the processes that still
+    /// use the folder.
     ///
     /// # Errors
     /// A server does not end in time or not with 0.
@@ -469,8 +469,8 @@ impl Cluster {
         }
         let gone = wait::until("nothing left", GONE_WITHIN, async || {
             let left = leftovers::of_folder(&self.path);
-            // The store ends by itself after 30 s without users; it is told to, to save the time.
-            // It goes last, because a driver that is still exiting would start another.
+            // The store would exit after 30 s without users; SIGTERM saves that time. It goes last,
+            // because a driver that is still exiting would start another.
             let stores = leftovers::with_verb(&self.path, "store");
             if stores.len() == left.len() {
                 for store in stores {

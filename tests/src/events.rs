@@ -1,4 +1,4 @@
-//! What servers say of themselves: one JSON object a line on standard error.
+//! The events in a server's log: one JSON object per line of standard error.
 
 use serde_json::Value;
 use std::fs;

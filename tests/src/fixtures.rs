@@ -129,7 +129,7 @@ pub fn drivers(cluster: &Cluster) -> Vec<u32> {
         .collect()
 }
 
-/// Stops everything in order and sees that nothing is left: contexts first, by their names.
+/// Deletes these contexts, stops all servers gracefully, and asserts that no process is left.
 ///
 /// # Panics
 /// Something is left, or does not stop.

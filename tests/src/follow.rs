@@ -11,7 +11,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 
-/// A 200 response on a connection of its own. Whoever does not read it stalls it.
+/// A 200 response on a connection of its own. It stalls while it is not read.
 #[derive(Debug)]
 pub struct Follower {
     /// The headers.

@@ -128,7 +128,7 @@ impl Reply {
     /// Itself, if its status is one of these.
     ///
     /// # Errors
-    /// Another status; the failure shows the answer.
+    /// Another status; the error shows the answer.
     pub fn expect(self, statuses: &[u16]) -> Result<Self> {
         ensure!(
             statuses.contains(&self.status),
@@ -157,7 +157,8 @@ impl Client {
         connector.set_nodelay(true);
         let pool = Pool::builder(TokioExecutor::new())
             .retry_canceled_requests(false)
-            // Below a server's idle time (60 s), so that none is used that the server closes now.
+            // Below a server's idle timeout (60 s), so that no request races with the server's
+            // close.
             .pool_idle_timeout(Duration::from_secs(20))
             .pool_timer(hyper_util::rt::TokioTimer::new())
             .build(connector);
@@ -203,7 +204,7 @@ impl Client {
         self.call_within(call, DEADLINE).await
     }
 
-    /// The same with another bound than 45 s.
+    /// The same with another timeout than 45 s.
     ///
     /// # Errors
     /// The connection fails, breaks, or gives no answer by then ([`tokio::time::error::Elapsed`]).

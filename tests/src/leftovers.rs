@@ -23,8 +23,8 @@ impl std::fmt::Display for Leftover {
 }
 
 /// Every living process but this one that names the folder in its command line or environment,
-/// works in it, or has a file of it open. Detached processes have no other tie with who caused
-/// them.
+/// works in it, or has a file of it open. Nothing else links a detached process to the test that
+/// caused it.
 #[must_use]
 pub fn of_folder(folder: &Path) -> Vec<Leftover> {
     let needle = folder.as_os_str().as_bytes();

@@ -1,7 +1,7 @@
 //! Calls that go on while something is broken: each is timed, none is repeated, each failure kept.
 //!
-//! Deciding calls are sent in an open loop: a call that is held delays no other, as with many
-//! independent clients.
+//! Context operations that need the singleton are sent in an open loop: a request that is held
+//! delays no other, as with many independent clients.
 
 mod auditor;
 mod figures;
@@ -27,8 +27,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-/// The most deciding calls of one client in flight: at one in 10 ms, 5 s of a server that holds all.
-/// Below the 1,000 that a gateway holds (rule C6).
+/// The limit of one client's deciding calls in flight: 5 s at one every 10 ms. It is below the
+/// 1,000 that a gateway holds (rule C6).
 const IN_FLIGHT_MAX: usize = 450;
 
 /// What a call was.
@@ -112,7 +112,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// One that calls nobody yet.
+    /// A load that sends nothing yet.
     fn idle() -> Self {
         Self {
             stop: watch::channel(false).0,
@@ -184,7 +184,7 @@ impl Load {
 
     /// Starts no more calls, waits for those in flight, and returns all.
     pub async fn finish(mut self) -> Vec<Sample> {
-        // The receivers live in the tasks; when all have ended there is nobody to tell.
+        // The send fails only if all tasks have ended already.
         let _ = self.stop.send(true);
         while self.tasks.join_next().await.is_some() {}
         self.samples()

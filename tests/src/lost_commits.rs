@@ -17,7 +17,7 @@ use std::path::PathBuf;
 /// The lease of the context. Short, since each repair waits for it.
 const LEASE: &str = "10s";
 
-/// Servers with a context that restarts, before a database that can be replaced.
+/// Servers with a context that restarts, on a database that can be replaced.
 #[derive(Debug)]
 pub struct LossySite {
     /// Its servers.
@@ -35,7 +35,7 @@ pub struct Standby {
     link: Proxy,
 }
 
-/// A client that notes what it is told.
+/// A client that records the responses that it gets.
 #[derive(Debug)]
 pub struct Witness {
     /// Each run of a job adds a line to its file `ID.runs`, and ends when there is no file `hold`.

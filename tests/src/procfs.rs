@@ -57,7 +57,7 @@ pub fn resident_bytes(pid: u32) -> Result<u64> {
     memory(pid, |status| status.vmrss)
 }
 
-/// The most memory of a process that was ever resident, in bytes.
+/// The peak resident memory of a process, in bytes.
 ///
 /// # Errors
 /// The process is gone.

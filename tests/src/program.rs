@@ -67,7 +67,7 @@ impl Profile {
 /// Builds `doyen` and says where it is. `DOYEN_BIN` names one that is used as it is.
 ///
 /// # Errors
-/// Cargo fails (its own words go to stderr), or `DOYEN_BIN` names no file.
+/// Cargo fails and prints why, or `DOYEN_BIN` names no file.
 pub fn build_doyen(profile: Profile) -> Result<PathBuf> {
     if let Some(given) = std::env::var_os("DOYEN_BIN").map(PathBuf::from) {
         ensure!(
@@ -83,7 +83,7 @@ pub fn build_doyen(profile: Profile) -> Result<PathBuf> {
 /// Builds an example of the package `doyen` and says where it is.
 ///
 /// # Errors
-/// Cargo fails; its own words go to stderr.
+/// Cargo fails and prints why.
 pub fn build_example(profile: Profile, name: &str) -> Result<PathBuf> {
     build(profile, ["--example", name], &format!("examples/{name}"))
 }
@@ -141,7 +141,7 @@ fn build(profile: Profile, what: [&str; 2], file: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// The debug program, built once in the life of the calling test program.
+/// The debug program, built once per test process.
 ///
 /// # Panics
 /// It cannot be built.

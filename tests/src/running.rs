@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 pub enum Fault {
     /// SIGKILL.
     Kill,
-    /// SIGSTOP: silence.
+    /// SIGSTOP: pauses it.
     Stop,
-    /// SIGCONT: the end of it.
+    /// SIGCONT: resumes it.
     Continue,
-    /// SIGTERM: please stop.
+    /// SIGTERM: asks it to exit.
     Terminate,
 }
 
@@ -37,10 +37,10 @@ pub fn send(pid: u32, fault: Fault) -> Result<()> {
     kill_process(pid, signal).map_err(Into::into)
 }
 
-/// Runs a command to its end; what it wrote to its standard output.
+/// Runs a command to its end, and returns its standard output.
 ///
 /// # Errors
-/// It cannot be run, or fails: with the command and its last words.
+/// It cannot be run, or fails: with the command and its last output.
 pub fn run(command: &mut Command) -> Result<String> {
     let mut what = command.get_program().to_string_lossy().into_owned();
     for argument in command.get_args() {
@@ -60,7 +60,7 @@ pub fn run(command: &mut Command) -> Result<String> {
     bail!("{what}: {status}: {said}")
 }
 
-/// A child that ends with its owner; its output lies in two files.
+/// A child process that is killed when this is dropped. Its output goes to two files.
 #[derive(Debug)]
 pub struct Running {
     child: Child,
@@ -112,7 +112,7 @@ impl Running {
     /// How it ended, if it did.
     ///
     /// # Errors
-    /// The system does not say.
+    /// The system call fails.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
@@ -135,7 +135,7 @@ impl Running {
         }
     }
 
-    /// Lets it run on when its owner ends; its pid.
+    /// Detaches it from this value, and returns its pid.
     #[must_use]
     pub fn keep(self) -> u32 {
         let pid = self.pid();

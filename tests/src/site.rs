@@ -23,7 +23,7 @@ use std::ops::Range;
 /// The hosts of Spark's master and of two workers.
 const SPARK_HOSTS: usize = 3;
 
-/// Everything of it; what uses another part ends before that.
+/// All parts of the site. Each is dropped before the parts that it uses.
 #[derive(Debug)]
 pub struct Site {
     /// Its disks are mounted in the cluster's folder.
@@ -98,7 +98,7 @@ impl Site {
     /// HAProxy on this machine, which reaches all servers, whatever is cut.
     ///
     /// # Errors
-    /// It cannot be had.
+    /// It cannot be installed.
     pub async fn proxy(&self) -> Result<HaProxy> {
         let address = (Ipv4Addr::LOCALHOST, ports::free(1)?[0]).into();
         let servers = (0..self.cluster.len()).map(|index| self.cluster.server(index));

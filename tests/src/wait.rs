@@ -1,16 +1,16 @@
-//! Waiting for a condition with a deadline, by asking again; never by sleeping and hoping.
+//! Polls a condition until a deadline, in place of a fixed sleep.
 
 use anyhow::{Result, bail};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-/// How often a condition is asked.
+/// The interval between two polls.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Asks until the condition gives a value.
+/// Polls until the condition returns a value.
 ///
 /// # Errors
-/// It gave none within `limit`; the failure names `what` and the last answer.
+/// It gave none within `limit`; the error names `what` and the last answer.
 pub async fn until<T, E: Display>(
     what: &str,
     limit: Duration,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const UNKNOWN_JOB: &str = "0d5f7c2a-8f0e-4f0f-9c55-b0a3f3c8a001";
 
-/// A call, the status and a part of the result that it must be answered with.
+/// A request, with the expected status and a part of the expected result.
 type Case = (&'static str, Call, u16, &'static str);
 
 fn submit(query: &[(&str, &str)], body: impl Into<String>) -> Call {
@@ -391,8 +391,8 @@ async fn large_upload_is_streamed() {
     let api = cluster.api(0);
     let pid = cluster.server(0).pid().unwrap();
     let mut script = b"#!/bin/sh\nwc -c < \"$0\" >&3\nexit 0\n".to_vec();
-    // What any upload needs is not counted. This one is small: a server that holds whole uploads
-    // would reach its peak by a large one here, and grow no more.
+    // The baseline includes what any upload needs. This upload is small: after a large one, a
+    // server that buffers whole uploads would have reached its peak already.
     script.resize(4 * 1024 * 1024, b'#');
     api.upload_executable("small", script.clone())
         .await

@@ -114,14 +114,14 @@ async fn unusable_data_directory_is_named() {
         "spark.jobserver.port = {}\nakka.remote.netty.tcp.port = {}",
         ports[0], ports[1]
     );
-    // A file where the directory should be: this binds root too, whom permissions do not.
+    // A file in place of the directory stops root too, unlike permissions.
     fs::write(path.join("data"), "in the way").unwrap();
     let end = start(path, &config(path, &lines)).await;
     end.assert(1, &[&format!("{}/data", path.display())]);
     fs::remove_file(path.join("data")).unwrap();
     fs::create_dir(path.join("data")).unwrap();
     fs::set_permissions(path.join("data"), fs::Permissions::from_mode(0o500)).unwrap();
-    // Permissions then bind the programs that this thread starts, also as root.
+    // Permissions then apply to the programs that this thread starts, also as root.
     let _ = remove_capability_from_bounding_set(CapabilitySet::DAC_OVERRIDE);
     let end = start(path, &config(path, &lines)).await;
     end.assert(1, &[&format!("{}/data", path.display())]);
@@ -220,7 +220,7 @@ async fn unwritable_log_is_harmless() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
     let file = path.join("server.conf");
-    // Of the first line it warns, for the second one it cannot start.
+    // The first line causes a warning, and the second stops the start.
     let lines = "foo.bar = 1\nspark.jobserver.bind-address = 203.0.113.1";
     fs::write(&file, config(path, lines)).unwrap();
     let full = fs::File::options().write(true).open("/dev/full").unwrap();

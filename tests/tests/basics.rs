@@ -91,8 +91,8 @@ async fn writes_are_visible_everywhere() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_agree_on_the_cluster() {
-    // That all name one holder and one epoch, the start has waited for; both may change since, when a
-    // busy machine lets the holder starve.
+    // The start has waited until all name one holder and one epoch. Both may have changed since, if
+    // a busy machine starved the holder.
     let cluster = cluster(3).await;
     let same = wait::until("all see the same members", SOON, async || {
         let mut views = Vec::new();
@@ -195,7 +195,7 @@ async fn synchronous_and_adhoc_jobs() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
-/// One slot and room for two behind it: the fourth job is told to come back, the others run in turn.
+/// One slot and a queue of two: the fourth job is refused for now, and the others run in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_queue_beyond_the_slots() {
     let queue = "spark.jobserver.max-jobs-per-context = 1\n\

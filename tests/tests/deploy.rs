@@ -1,4 +1,4 @@
-//! The files in `docs/deploy`, run for real: HAProxy and nginx before servers, monit over one.
+//! The files in `docs/deploy`, run for real: HAProxy and nginx in front of servers, monit over one.
 
 mod nginx;
 
@@ -76,7 +76,7 @@ async fn kill_the_oldest_behind<P>(start: impl AsyncFnOnce(SocketAddr, &[SocketA
     stop_clean(cluster, &["orders"]).await;
 }
 
-/// A server that is ready, and dies with every request in its hands; how often it got a POST.
+/// A server that is ready, and dies during every request. Returns its count of POSTs.
 fn dying(posts: &Arc<AtomicUsize>) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -85,7 +85,7 @@ fn dying(posts: &Arc<AtomicUsize>) -> SocketAddr {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
             let mut line = String::new();
-            // A probe of the port says nothing.
+            // A probe of the port sends no bytes.
             let mut reader = BufReader::new(&stream);
             let _ = reader.read_line(&mut line);
             if line.starts_with("POST") {
@@ -227,7 +227,7 @@ fn systemd_accepts_the_unit() {
     fs::write(&file, unit).unwrap();
     let mut verify = Command::new("systemd-analyze");
     let output = verify.arg("verify").arg(&file).output().unwrap();
-    // What it does not know it only mentions, and succeeds.
+    // It only mentions unknown keys, and succeeds.
     let said = String::from_utf8_lossy(&output.stderr);
     let about_it = said.lines().filter(|line| line.contains("doyen@"));
     assert_eq!(about_it.collect::<Vec<_>>(), [""; 0]);

@@ -8,7 +8,8 @@ use doyen_tests::{leftovers, procfs, wait};
 use serde_json::json;
 use std::time::Duration;
 
-/// Rule E4: no engine process outlives its driver by more than 5 s; and a look around.
+/// Rule E4: no engine process outlives its driver by more than 5 s. The rest is for the scan of
+/// processes.
 const ENGINE_GONE_WITHIN: Duration = Duration::from_millis(5_500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,7 +27,7 @@ async fn driver_outlives_all_servers() {
     for index in 0..3 {
         cluster.kill(index).await.unwrap();
     }
-    // The job ends while no server lives: its engine's process goes, its driver stays.
+    // The job ends while no server runs: its engine's process exits, and its driver stays.
     wait::until("the job's process has ended", SOON, async || {
         let sleeping = leftovers::of_folder(cluster.path())
             .iter()

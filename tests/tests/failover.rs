@@ -1,4 +1,5 @@
-//! The holder of the office is killed, stopped or asked to go: the others serve, no call fails.
+//! The singleton holder is killed, paused or stopped gracefully: the others serve, and no request
+//! fails.
 
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{CONTEXT, SOON, cluster, prepare_process_context, stop_clean};
@@ -8,7 +9,8 @@ use doyen_tests::wait;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Claim after silence takes 1.2 s, a grant its drain of 2 s; a debug build on a busy machine more.
+/// A take-over after silence takes 1.2 s, and a hand-over 2 s for its drain; a debug build on a
+/// busy machine takes longer.
 const GAP_MAX_MS: f64 = 10_000.0;
 
 fn start_load(cluster: &Cluster, servers: &[usize]) -> Load {

@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const PAGE: &str = "docs/src/operations/zookeeper.md";
-/// Each of three kinds of calls so often. The page leaves a context its 8 slots: at four orders a
-/// second they suffice also on a day when a job takes two seconds.
+/// The interval of each of three kinds of requests. The page leaves a context its 8 slots, which
+/// suffice for four orders a second even if a job takes two seconds.
 const EVERY: Duration = Duration::from_millis(250);
 /// `stable-after` is 20 s, and a server that joins tries again after 10 s.
 const SPLIT_AND_JOIN: Duration = Duration::from_secs(180);
@@ -37,7 +37,7 @@ const SPARK_SOON: Duration = Duration::from_secs(240);
 /// So is a driver.
 const PATIENCE: &str = "spark.context-settings.context-init-timeout = 240s\n";
 
-/// What ends first stands first.
+/// The fields are dropped in this order.
 struct BookDeployment {
     proxy: HaProxy,
     monits: Vec<Monit>,
@@ -125,7 +125,7 @@ impl BookDeployment {
         fs::read_to_string(self.folder.path().join(file)).unwrap_or_default()
     }
 
-    /// Waits until both are Up and ready, the later one in this life of it; the oldest of them.
+    /// Waits until the current incarnations of both servers are Up and ready. Returns the oldest.
     async fn all_up(&self) -> usize {
         let addresses = [0, 1].map(|index| format!("{}:2552", self.network.host(index).address()));
         let up = wait::until("both servers Up", SPLIT_AND_JOIN, async || {

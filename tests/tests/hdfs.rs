@@ -1,5 +1,4 @@
 //! Binaries in HDFS, on real servers: what the store promises, and what it does when they fail.
-//! Without Java these tests say so and pass.
 
 #[path = "hdfs/faults.rs"]
 mod faults;

@@ -1,4 +1,4 @@
-//! `doyen-sim history` on what the clients of a real server were told.
+//! `doyen-sim history` on the responses that the clients of a real server got.
 
 use doyen_tests::built::built;
 use doyen_tests::fixtures::{SOON, cluster_with, stop_clean};

@@ -30,7 +30,7 @@ fn alone(key: &str, input: u32) -> Call {
     Call::post(path("/jobs", &query), body.to_string()).header("idempotency-key", key)
 }
 
-/// The contexts whose attempts ended, as the servers tell.
+/// The contexts whose attempts ended, by the servers' logs.
 fn ended(cluster: &Cluster) -> BTreeSet<String> {
     let events = (0..cluster.len()).flat_map(|index| cluster.events(index, 0.0));
     events
@@ -200,7 +200,7 @@ async fn concurrent_adhoc_jobs_share_one_context() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
-/// A job that is refused frees its key, and its context that of its creation.
+/// A refused job frees its key, and its context frees the key of its creation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_adhoc_job_can_be_resent() {
     let cluster = cluster(3).await;

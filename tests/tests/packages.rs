@@ -9,7 +9,7 @@ mod manuals;
 use doyen_tests::built::built;
 use std::process::Command;
 
-/// Runs a command that must succeed; its standard output.
+/// Runs a command that must succeed; returns its standard output.
 #[track_caller]
 fn output(command: &mut Command) -> String {
     let output = command.output().unwrap();
@@ -18,7 +18,7 @@ fn output(command: &mut Command) -> String {
     printed.into_owned()
 }
 
-/// Runs a command that must fail; its standard error.
+/// Runs a command that must fail; returns its standard error.
 #[track_caller]
 fn refusal(command: &mut Command) -> String {
     let output = command.output().unwrap();

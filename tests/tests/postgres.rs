@@ -1,4 +1,4 @@
-//! Records in PostgreSQL, on a real server. Without PostgreSQL these tests say so and pass.
+//! Records in PostgreSQL, on a real server.
 
 #[path = "postgres/batches.rs"]
 mod batches;
@@ -117,7 +117,7 @@ async fn it_passes_the_conformance_suite() {
     check_faults(|| Arc::new(store(&server, port, bound)), proxy.disturb()).await;
 }
 
-/// They are answered again after its death.
+/// After the server's death and restart, operations succeed again.
 #[needs(Postgres)]
 #[tokio::test]
 async fn operations_time_out_while_it_hangs() {

@@ -10,17 +10,17 @@ use std::time::{Duration, Instant};
 /// Short times, so that a split is decided within seconds.
 const SHORT: &str = "custom-downing.stable-after = 6s\ndoyen.times.detection = 2s\n\
                      spark.jobserver.max-jobs-per-context = 2000";
-/// Each of three kinds of calls so often.
+/// The interval of each of three kinds of requests.
 const EVERY: Duration = Duration::from_millis(100);
-/// From the end of a fault until all servers are Up: a server that was left out starts, joins, and
-/// if the roster changed meanwhile joins anew after `retry-unsuccessful-join-after` (10 s). The rest
+/// From the end of a fault until all servers are Up: a downed server restarts and joins, and if the
+/// roster has changed meanwhile, joins again after `retry-unsuccessful-join-after` (10 s). The rest
 /// is for a busy machine.
 const BACK_WITHIN: Duration = Duration::from_secs(60);
-/// Between two faults: everybody hears everybody, and is told so. Else the next silence goes on with the
-/// last one, and a split is decided early (R4).
+/// The time between two faults, in which all members learn that all are reachable. Otherwise the
+/// next silence would continue the last one, and a split would be decided early (R4).
 const CALM: Duration = Duration::from_secs(2);
 
-/// A driver that is not heard is given up after seconds, too.
+/// A silent driver is declared lost within seconds, too.
 const LOST_SOON: &str = "doyen.times { driver-stamp = 2s, driver-lost-after = 15s }";
 
 /// So many servers with short times and further settings.
@@ -158,7 +158,7 @@ async fn context_ends_with_its_host() {
     let job = api.start_job(CONTEXT, "long", "long", &config).await;
     let job = job.unwrap();
     api.wait_job(&job, "RUNNING", SOON).await.unwrap();
-    // On the others there is a server alone.
+    // The other hosts run only a server.
     let has_driver = |host: &usize| site.network.processes(*host).unwrap().len() > 1;
     let host = (0..3).find(has_driver).unwrap();
     site.network.power_off(host).unwrap();

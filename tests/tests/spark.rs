@@ -15,7 +15,8 @@ use std::time::Duration;
 
 /// A JVM and a Spark session on the busiest machine.
 const SPARK_SOON: Duration = Duration::from_secs(300);
-/// rule E4: no engine process outlives its driver by more than 5 s; and a look around.
+/// Rule E4: no engine process outlives its driver by more than 5 s. The rest is for the scan of
+/// processes.
 const ENGINE_GONE_WITHIN: Duration = Duration::from_millis(5_500);
 
 /// Servers that give Spark as long to start as it takes.

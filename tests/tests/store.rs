@@ -19,7 +19,7 @@ fn store(cluster: &Cluster) -> Result<u32> {
 }
 
 async fn survive(fault: Fault) {
-    // Jobs that wait while the store is away need slots.
+    // Jobs that wait while the store is unavailable need slots.
     let slots = "spark.jobserver.max-jobs-per-context = 500";
     let cluster = cluster_with(3, slots).await;
     prepare_process_context(&cluster.api(0)).await.unwrap();
@@ -50,7 +50,7 @@ async fn survive(fault: Fault) {
     let old = store(&cluster).unwrap();
     let start = Instant::now();
     send(old, fault).unwrap();
-    // How long it takes is what `cargo xtask bench store` measures; here it only must.
+    // `cargo xtask bench store` measures how long this takes; here it only has to happen.
     wait::until("calls succeed again", SOON, async || {
         let gap = gap_ms(&load.samples(), &all, start);
         gap.map(drop).ok_or_else(|| "not yet".to_owned())

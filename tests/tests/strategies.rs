@@ -58,7 +58,7 @@ async fn partition(site: &mut Site, losers: &[usize], winners: &[usize]) {
     site.cluster.wait_up(&all).await.unwrap();
 }
 
-/// It keeps the lower address, and downs the oldest.
+/// The strategy keeps the lower address, and downs the oldest.
 #[needs(Java, Hosts)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keep_majority_with_two_servers() {

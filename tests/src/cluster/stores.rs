@@ -1,4 +1,4 @@
-//! What else than the embedded store, local files and the machine's Python a cluster uses.
+//! Alternatives to the embedded store, local files and the machine's Python.
 
 use super::Options;
 use crate::services::hdfs::Hdfs;
@@ -9,7 +9,7 @@ use std::path::Path;
 impl Options {
     /// Keeps binaries in this HDFS.
     pub fn use_hdfs(&mut self, hdfs: &Hdfs) {
-        // Which HDFS it is stands in core-site.xml.
+        // core-site.xml names the HDFS.
         self.extra.push_str(
             "\nspark.jobserver.binarydao { class = spark.jobserver.io.HdfsBinaryDAO\n\
              dir = \"/jobserver/binaries\" }\n",
@@ -19,7 +19,7 @@ impl Options {
             .push(("HADOOP_CONF_DIR".to_owned(), folder));
     }
 
-    /// Runs Spark with this Python, which has PySpark. Another Spark of the user's does not fit to that.
+    /// Runs Spark with this Python and its PySpark, in place of any other Spark of the user's.
     ///
     /// # Errors
     /// There is no PySpark.

@@ -1,4 +1,4 @@
-//! What a cluster writes before it runs, and how it says that it does not.
+//! The files that a cluster writes, and how it reports a failed start.
 
 use super::*;
 

@@ -5,7 +5,7 @@ use anyhow::{Result, bail};
 use std::time::{Duration, Instant};
 
 impl Cluster {
-    /// Servers of these that have ended by themselves, with their exit codes.
+    /// Those of these servers that have exited by themselves, with their exit codes.
     #[must_use]
     pub fn ended(&mut self, indices: &[usize]) -> Vec<(usize, Option<i32>)> {
         let mut ended = Vec::new();
@@ -19,7 +19,7 @@ impl Cluster {
         ended
     }
 
-    /// Starts servers again that ended by themselves; which, with their exit codes.
+    /// Restarts the servers that have exited by themselves, and returns them with their exit codes.
     ///
     /// # Errors
     /// A server cannot be started.
@@ -32,7 +32,8 @@ impl Cluster {
         Ok(ended)
     }
 
-    /// Starts for so long whoever ends by itself; which, with their exit codes.
+    /// Calls [`Self::restart_ended`] repeatedly for this time, and returns all that it has
+    /// restarted.
     ///
     /// # Errors
     /// A server cannot be started.
@@ -47,12 +48,12 @@ impl Cluster {
         Ok(ended)
     }
 
-    /// [`Cluster::wait_up`] of all servers, while whoever ends is started again.
+    /// [`Cluster::wait_up`] of all servers, while those that exit are restarted.
     ///
     /// # Errors
     /// Not in time, or one ends again and again.
     pub async fn come_back(&mut self) -> Result<Vec<(usize, Option<i32>)>> {
-        /// One that was left out ends once; another fault may have come upon it.
+        /// A downed server exits once, but another fault may hit it too.
         const ENDS_MAX: usize = 6;
         let all: Vec<usize> = (0..self.len()).collect();
         let mut ended = Vec::new();

@@ -17,12 +17,13 @@ use tempfile::TempDir;
 /// The switch makes its socket at once.
 const SOON: Duration = Duration::from_secs(10);
 
-/// How long packets are under way, each way.
+/// The delay of packets in each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
     /// On average, in milliseconds.
     pub ms: u16,
-    /// At most so many milliseconds more or less: beyond their distance, packets overtake each other.
+    /// The maximum deviation in milliseconds. Packets that are closer together may overtake each
+    /// other.
     pub jitter_ms: u16,
 }
 
@@ -31,16 +32,16 @@ pub struct Delay {
 pub(super) struct Detour {
     cable: String,
     bridge: String,
-    /// Both end with their standard input, so also with us.
+    /// Both exit when their standard input closes, so they end with this process.
     programs: [Child; 2],
     _folder: TempDir,
 }
 
 impl Detour {
-    /// Leads a cable over a slow way to its bridge.
+    /// Routes a cable to its bridge through the delay.
     ///
     /// # Errors
-    /// vde cannot be had, or the system gives no tap devices.
+    /// vde cannot be installed, or the system gives no tap devices.
     pub(super) fn start(cable: &str, bridge: &str, delay: Delay) -> Result<Self> {
         let switch = tool("vde-switch", "vde_switch", &mut |_| ())?;
         let filter = tool("vde-wirefilter", "wirefilter", &mut |_| ())?;

@@ -28,7 +28,7 @@ use std::process::{Command, Stdio};
 /// free for such use.
 const NETWORKS_MAX: u8 = 200;
 
-/// Gives the host its name and becomes the program.
+/// Sets the host's name, and then executes the program.
 const NAMED: &str = "echo \"$0\" >/proc/sys/kernel/hostname && exec \"$@\"";
 
 /// Where a program runs.
@@ -118,7 +118,7 @@ impl Network {
         );
         let nft = tool("nftables", "nft", &mut |_| ())?;
         let (number, lock) = reserve()?;
-        // What a program left that was killed.
+        // Removes what a killed program has left.
         remove(number);
         let hosts = (1..=count).map(|index| Host {
             address: Ipv4Addr::new(198, 18, number, index),
@@ -143,7 +143,7 @@ impl Network {
         ip(&format!("link set {bridge} up"))?;
         let machine = Ipv4Addr::new(198, 18, self.number, 254);
         ip(&format!("address add {machine}/24 dev {bridge}"))?;
-        // Programs tell each other the names of their hosts, as Spark's drivers do.
+        // Programs exchange the names of their hosts, as Spark's drivers do.
         let mut names = "127.0.0.1 localhost\n".to_owned();
         for host in &self.hosts {
             names.push_str(&format!("{} {}\n", host.address, host.name()));
@@ -230,7 +230,7 @@ impl Network {
     /// From now on packets from and to a host are late, and overtake each other.
     ///
     /// # Errors
-    /// vde cannot be had, or the system gives no tap devices.
+    /// vde cannot be installed, or the system gives no tap devices.
     pub fn slow(&mut self, host: usize, delay: Delay) -> Result<()> {
         let cable = self.hosts[host].name();
         let detour = Detour::start(cable, &bridge(self.number), delay)?;
@@ -258,7 +258,7 @@ impl Network {
         processes(self.hosts[host].name())
     }
 
-    /// The power of a host fails: all that runs there dies, and nobody is told, not even clients.
+    /// The power of a host fails: all its processes die, and no connection is closed.
     ///
     /// # Errors
     /// `ip` fails.
@@ -268,7 +268,7 @@ impl Network {
         kill_all(self.hosts[host].name())
     }
 
-    /// Puts what differs into force: at the switch in one step, refusals at the hosts that refuse.
+    /// Applies the changed rules: atomically at the switch, and refusals at the hosts that refuse.
     fn change(&mut self, change: impl FnOnce(&mut Ways)) -> Result<()> {
         let before = self.ways.clone();
         change(&mut self.ways);
@@ -331,7 +331,8 @@ fn remove(number: u8) {
     let names = names.map(|entry| entry.file_name().to_string_lossy().into_owned());
     for name in names.filter(|name| name.starts_with(&prefix)) {
         let _ = kill_all(&name);
-        // The cable first: a namespace takes its end along later, when the name may be used again.
+        // The cable goes first: a namespace deletes its end only later, when the name may be in use
+        // again.
         let _ = ip(&format!("link delete {name}"));
         detour::remove(&name);
         let _ = ip(&format!("netns delete {name}"));

@@ -1,4 +1,4 @@
-//! What happens to packets between hosts, and how `nft` is told.
+//! What happens to packets between hosts, and the rules of `nft` for that.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,9 +9,9 @@ use std::net::Ipv4Addr;
 pub enum Way {
     /// They arrive.
     Open,
-    /// They vanish: the sender hears nothing.
+    /// They are dropped without a response.
     Cut,
-    /// So many of a hundred vanish.
+    /// This percentage is dropped.
     Lossy(u8),
     /// The receiver's firewall resets connections and refuses new ones, as if the program were dead.
     Refusing,
@@ -30,7 +30,7 @@ impl Ways {
         }
     }
 
-    /// What the switch does, in place of what it did.
+    /// The switch's rules, which replace the previous ones.
     pub(super) fn at_switch(&self, table: &str) -> String {
         let rules = self.0.iter().filter_map(|((from, to), way)| {
             let action = match way {

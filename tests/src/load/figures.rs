@@ -1,10 +1,10 @@
-//! What samples of calls say together.
+//! Statistics of the samples of requests.
 
 use super::{Kind, Sample};
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-/// What the calls say together.
+/// The statistics of a list of samples.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Summary {
     /// How many calls.
@@ -64,8 +64,8 @@ pub fn millis(duration: Duration) -> f64 {
 /// The longest time in which a server answered no deciding call with success, of those times that
 /// end after `since`; the worst of all servers.
 ///
-/// Not how long a call took: where calls queue already without a fault, that would tell of the
-/// queue.
+/// This is not a request's duration: where requests queue even without a fault, that would measure
+/// the queue.
 #[must_use]
 pub fn longest_silence_ms(
     samples: &[Sample],
@@ -157,7 +157,7 @@ mod tests {
         assert!((silence(&[0, 1]) - 30.0).abs() < 1e-6);
         let never = silence(&[2]);
         assert!((never - 60.0).abs() < 1e-6, "{never}");
-        // One that had begun before counts whole, one that was over does not.
+        // A silence that began earlier counts in full; one that ended earlier does not count.
         assert!((since(&[1], 120) - 30.0).abs() < 1e-6);
         assert!((since(&[1], 145) - 15.0).abs() < 1e-6);
     }

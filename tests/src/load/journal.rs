@@ -1,4 +1,4 @@
-//! What clients asked and were told, in the format of `doyen-sim history`.
+//! Clients' requests and responses, in the format of `doyen-sim history`.
 
 use super::orders::{ORDERS, RETRIED_WITHIN};
 use crate::api::{Api, encode};
@@ -83,7 +83,7 @@ impl Journal {
         drop(self.send(api, call, entry, read_outcome).await);
     }
 
-    /// `known` gives the outcome of a reply that tells one.
+    /// `known` returns the outcome if the reply determines it.
     async fn send(
         &self,
         api: &Api,

@@ -67,7 +67,7 @@ pub(super) fn create_again() -> Call {
     Call::post(format!("/contexts/{ORDERS}?doyen.engine=process"), "")
 }
 
-/// What became of them.
+/// The outcome of the orders.
 #[derive(Clone, Debug)]
 pub struct Account {
     /// Every call.
@@ -230,7 +230,7 @@ impl Orders {
         self.load.samples()
     }
 
-    /// Gives no more orders, and looks at this server what became of each, of old ones too.
+    /// Stops submitting, and reads the outcome of every order at this server, also of old ones.
     ///
     /// # Errors
     /// The ledger cannot be read.
@@ -239,7 +239,7 @@ impl Orders {
         account(samples, &self.ledger, server, limit, &mut BTreeSet::new()).await
     }
 
-    /// Looks at this server what became of each order since the last look, while others are given.
+    /// Reads the outcome of the orders since the last call at this server, while submissions go on.
     ///
     /// # Errors
     /// The ledger cannot be read.
@@ -329,7 +329,7 @@ async fn sample(
 mod tests {
     use super::*;
 
-    /// Only a wait, or the restart's own refusal.
+    /// A restart excuses only a wait, or its own refusal.
     #[test]
     fn what_a_restart_excuses() {
         let now = Instant::now();

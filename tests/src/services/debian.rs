@@ -26,7 +26,7 @@ impl Tool {
         &self.program
     }
 
-    /// What its environment must hold.
+    /// The variables that it needs.
     #[must_use]
     pub fn environment(&self) -> Option<(&'static str, &Path)> {
         let libraries = self.libraries.as_deref()?;
@@ -42,7 +42,8 @@ impl Tool {
     }
 }
 
-/// The program of this name, installed or out of this package, which is fetched once; says so.
+/// The program of this name: the installed one, else from this package, which is fetched once.
+/// `say` reports a fetch.
 ///
 /// # Errors
 /// It is not installed, and there is no `apt-get` or no network.
@@ -64,7 +65,7 @@ pub fn tool(package: &str, program: &str, say: &mut dyn FnMut(&str)) -> Result<T
 /// the folder that its package is unpacked in.
 ///
 /// # Errors
-/// Those of [`tool`].
+/// As [`tool`].
 pub fn tool_below(
     package: &str,
     program: &str,
@@ -159,10 +160,10 @@ fn to_install(plan: &str) -> impl Iterator<Item = &str> {
     lines.filter_map(|rest| rest.split(' ').next())
 }
 
-/// Runs `apt-get` in a folder; what it said.
+/// Runs `apt-get` in a folder, and returns its output.
 ///
 /// # Errors
-/// It is not there, or fails; its last words are told.
+/// It is missing or fails; the error has its last output.
 pub fn apt(arguments: &[&str], folder: &Path) -> Result<String> {
     let mut command = Command::new("apt-get");
     command

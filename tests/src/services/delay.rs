@@ -24,7 +24,7 @@ pub struct Delay {
 }
 
 impl Delay {
-    /// A proxy before this port of loopback, at first without a delay.
+    /// A proxy in front of this port of loopback, at first without a delay.
     ///
     /// # Errors
     /// No port is free.

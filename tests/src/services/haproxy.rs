@@ -1,4 +1,4 @@
-//! HAProxy with the configuration that is shipped, before servers of a test.
+//! HAProxy with the configuration that is shipped, in front of servers of a test.
 
 use super::Kept;
 use super::debian::tool;
@@ -30,10 +30,10 @@ pub struct HaProxy {
 }
 
 impl HaProxy {
-    /// Starts it on this address before these servers, with its file in a folder.
+    /// Starts it on this address in front of these servers, with its file in a folder.
     ///
     /// # Errors
-    /// It cannot be had, or refuses its configuration.
+    /// It cannot be installed, or refuses its configuration.
     pub async fn start(
         address: SocketAddr,
         servers: &[SocketAddr],
@@ -87,7 +87,7 @@ impl HaProxy {
         self.address
     }
 
-    /// Lets it run on.
+    /// Leaves it running.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {
         vec![Kept::new("haproxy", self.address.to_string(), self.running)]

@@ -24,7 +24,7 @@ pub const VERSION: &str = "3.5.0";
 const JARS: &str = include_str!("hdfs/jars.txt");
 /// A NameNode is up in five seconds, on a busy machine in more.
 const UP_WITHIN: Duration = Duration::from_secs(90);
-/// A probe's bound: a stopped server takes connections and says nothing.
+/// The timeout of a probe: a paused server accepts connections and never responds.
 const PROBE: Duration = Duration::from_secs(1);
 /// An administrator's command is a Java process of two seconds.
 const TOLD_WITHIN: Duration = Duration::from_secs(60);
@@ -40,7 +40,7 @@ pub struct Options {
     pub folder: Option<PathBuf>,
     /// Where its servers run.
     pub host: Host,
-    /// Who its servers are in Kerberos, which everybody must then be known to; for one NameNode.
+    /// Its servers' identity in Kerberos, which all clients then need too. Only for one NameNode.
     pub kerberos: Option<Identity>,
     /// Further properties of an HDFS with Kerberos.
     pub properties: Vec<(String, String)>,
@@ -278,7 +278,8 @@ impl Hdfs {
         for setting in settings {
             command.args(["-D", setting]);
         }
-        // Ctrl-C in a terminal is for the program in front, not for what it left running.
+        // Its own process group, so that Ctrl-C in a terminal does not reach a server that was left
+        // running.
         command.process_group(0);
         let running = Running::start(command, &self.folder, &log_name(node))?;
         self.servers[index].running = Some(running);
@@ -325,7 +326,7 @@ impl Hdfs {
     /// `hdfs dfsadmin …`, as the superuser.
     ///
     /// # Errors
-    /// It fails; its last words are told.
+    /// It fails; the error has its last output.
     pub async fn admin(&self, arguments: &[&str]) -> Result<()> {
         self.run("hdfs.tools.DFSAdmin", arguments).await
     }
@@ -333,7 +334,7 @@ impl Hdfs {
     /// `hdfs dfs …`, as the superuser.
     ///
     /// # Errors
-    /// It fails; its last words are told.
+    /// It fails; the error has its last output.
     pub async fn files(&self, arguments: &[&str]) -> Result<()> {
         self.run("fs.FsShell", arguments).await
     }
@@ -341,7 +342,7 @@ impl Hdfs {
     /// Restarts the only NameNode with a store of keys, and makes a new folder an encryption zone.
     ///
     /// # Errors
-    /// A step fails; its last words are told.
+    /// A step fails; the error has its last output.
     pub async fn create_zone(&mut self, folder: &str) -> Result<()> {
         let keys = format!("jceks://file{}/keys.jceks", self.folder.display());
         let create = ["create", "zone", "-provider", &keys];
@@ -376,7 +377,7 @@ impl Hdfs {
     /// not in safe mode and knows of the DataNodes that run and of no other.
     ///
     /// # Errors
-    /// Not in time, or a server has ended; the failure shows its last words.
+    /// Not in time, or a server has ended; the error shows its last output.
     pub async fn wait_ready(&mut self) -> Result<()> {
         let is_data = |server: &&Server| matches!(server.node, Node::Data(_));
         let runs = |server: &&Server| server.running.is_some();
@@ -486,7 +487,7 @@ impl Hdfs {
             // Its web server leaves files there when it is killed.
             .arg(format!("-Djava.io.tmpdir={}", self.folder.display()))
             .args(["-Xmx96m", "-Xss512k", "-XX:+UseSerialGC"])
-            // A fifth less work to start, and these jars are checked by their hashes.
+            // This saves a fifth of the start-up work, and these jars are checked by their hashes.
             .args(["-XX:TieredStopAtLevel=1", "-XX:+UnlockDiagnosticVMOptions"])
             .args(["-XX:-BytecodeVerificationRemote", "-cp", &self.class_path])
             .args(self.kerberos.as_ref().map(Identity::of_java))
@@ -494,7 +495,7 @@ impl Hdfs {
         command
     }
 
-    /// Lets the servers run on.
+    /// Leaves the servers running.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {
         let running = self.servers.into_iter().filter_map(|server| {

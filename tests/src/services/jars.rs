@@ -23,7 +23,8 @@ pub struct Jar {
     pub sha256: &'static str,
 }
 
-/// Fetches those that are not there; says each on the way. Returns their files, in order.
+/// Fetches the missing jars, and reports each through `say`. Returns the files in the order of
+/// `jars`.
 ///
 /// # Errors
 /// Nothing that can fetch, no network, or bytes of another hash.

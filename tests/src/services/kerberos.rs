@@ -28,7 +28,8 @@ pub struct Kerberos {
     folder: TempDir,
 }
 
-/// The centre's program: the installed one, else its packages are fetched once; says so.
+/// The centre's program: the installed one, else its packages are fetched once. `say` reports a
+/// fetch.
 ///
 /// # Errors
 /// It is not installed and cannot be fetched.
@@ -52,7 +53,7 @@ impl Kerberos {
     /// Makes a realm and starts its centre.
     ///
     /// # Errors
-    /// It cannot be had, or does not come up; the failure shows its last words.
+    /// It cannot be installed, or does not come up; the error shows its last output.
     pub async fn start(say: &mut dyn FnMut(&str)) -> Result<Self> {
         let mut kerberos = Self {
             kdc: kdc(say)?,
@@ -79,8 +80,8 @@ impl Kerberos {
     fn configure(&self) -> Result<()> {
         let address = self.address;
         let folder = self.folder.path().display();
-        // Names of hosts are taken as they are: what the machine's DNS says is none of our business.
-        // By TCP, so that one port is enough.
+        // Host names are not canonicalised, so the machine's DNS has no effect. Only TCP is used,
+        // so that one port is enough.
         let client = format!(
             "[libdefaults]\n default_realm = {REALM}\n dns_lookup_kdc = false\n \
              dns_lookup_realm = false\n dns_canonicalize_hostname = false\n rdns = false\n \
@@ -112,16 +113,16 @@ impl Kerberos {
         self.folder.path().join("krb5.conf")
     }
 
-    /// The whole name of somebody in this realm.
+    /// The full principal of a name in this realm.
     #[must_use]
     pub fn principal(&self, name: &str) -> String {
         format!("{name}@{REALM}")
     }
 
-    /// Makes somebody whose tickets live so long; the file with their key.
+    /// Creates a principal whose tickets have this lifetime, and returns its keytab.
     ///
     /// # Errors
-    /// They are there already.
+    /// The principal exists already.
     pub fn keytab(&self, name: &str, lifetime: Duration) -> Result<PathBuf> {
         let file = self.folder.path().join(name.replace('/', "-") + ".keytab");
         let lifetime = format!("{} seconds", lifetime.as_secs());
@@ -133,10 +134,10 @@ impl Kerberos {
         Ok(file)
     }
 
-    /// Logs in as somebody: a file with the ticket, for `KRB5CCNAME`.
+    /// Logs a principal in, and returns the ticket's file, for `KRB5CCNAME`.
     ///
     /// # Errors
-    /// The key is not theirs, or the centre is away.
+    /// The key is wrong, or the centre is unavailable.
     pub fn ticket(&self, name: &str, keytab: &Path) -> Result<PathBuf> {
         let cache = self.folder.path().join(name.replace('/', "-") + ".ticket");
         let mut kinit = self.command("kinit")?;
@@ -145,7 +146,8 @@ impl Kerberos {
         Ok(cache)
     }
 
-    /// Makes servers take this realm's tickets for `localhost`. Returns their keytab.
+    /// Makes servers accept this realm's tickets for `localhost`. Returns their keytab with the
+    /// builder.
     ///
     /// # Errors
     /// It was called before.

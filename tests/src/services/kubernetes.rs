@@ -41,7 +41,7 @@ struct Admin {
 /// `etcd` and `kube-apiserver`, installed if necessary.
 ///
 /// # Errors
-/// Those of [`conda::program`].
+/// As [`conda::program`].
 pub fn programs(say: &mut dyn FnMut(&str)) -> Result<[PathBuf; 2]> {
     Ok([
         conda::program(ETCD_PACKAGE, "etcd", say)?,
@@ -129,7 +129,7 @@ impl Kubernetes {
         self.admin.call(method, path, body).await
     }
 
-    /// Lets both run on.
+    /// Leaves both running.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {
         vec![

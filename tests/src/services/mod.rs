@@ -48,7 +48,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Lets this server run on.
+    /// Leaves this server running.
     #[must_use]
     pub fn new(name: &str, address: impl Into<String>, running: Running) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl Kept {
         Ok(place)
     }
 
-    /// Ends it, if the process of its pid still is one that works in this folder.
+    /// Ends it, unless its pid now belongs to a process that does not use this folder.
     ///
     /// # Errors
     /// It does not end.
@@ -83,7 +83,7 @@ impl Kept {
         send(self.pid, Fault::Kill)?;
         let what = format!("the end of {}", self.name);
         wait::until(&what, Duration::from_secs(10), async || {
-            // Not its command line, which is gone before the process is.
+            // Its command line is no evidence, since that disappears before the process does.
             if procfs::is_alive(self.pid) {
                 Err(format!("pid {} runs on", self.pid))
             } else {
@@ -94,7 +94,7 @@ impl Kept {
     }
 }
 
-/// Whether something takes connections there; a server that hangs may do so, too.
+/// Whether something accepts connections there, which a hanging server may do too.
 ///
 /// # Errors
 /// Why not.
@@ -110,7 +110,7 @@ pub async fn listens(address: SocketAddr) -> Result<()> {
 /// Waits until a server that was started serves.
 ///
 /// # Errors
-/// Not in time, or it has ended: with its last words.
+/// Not in time, or it has ended: with its last output.
 pub async fn serving<F>(what: &str, server: &mut Running, limit: Duration, mut ask: F) -> Result<()>
 where
     F: AsyncFnMut() -> Result<()>,

@@ -31,11 +31,11 @@ pub struct Monit {
 }
 
 impl Monit {
-    /// Starts it on a host with cycles of a second. What it watches stands in the files of `conf.d` below the
-    /// folder, as on a machine below `/etc/monit`.
+    /// Starts it on a host with cycles of a second. It reads its checks from `conf.d` below the
+    /// folder, as from `/etc/monit`.
     ///
     /// # Errors
-    /// It cannot be had, or refuses a file.
+    /// It cannot be installed, or refuses a file.
     pub async fn start(host: &Host, folder: &Path, say: &mut dyn FnMut(&str)) -> Result<Self> {
         let tool = tool("monit", "monit", say)?;
         fs::create_dir_all(folder.join("conf.d"))?;
@@ -76,7 +76,7 @@ impl Monit {
         command
     }
 
-    /// Tells it something, as `monit stop all` does; what it answers.
+    /// Runs a command such as `monit stop all`, and returns its output.
     ///
     /// # Errors
     /// It refuses.
@@ -90,7 +90,7 @@ impl Monit {
         self.running.as_ref().map(Running::pid)
     }
 
-    /// Lets it run on.
+    /// Leaves it running.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {
         let running = self.running.into_iter();
@@ -100,11 +100,10 @@ impl Monit {
     }
 }
 
-/// The shipped file for one server of the caller: everything of it lies in this folder, it has this
-/// configuration, and answers HTTP at this port.
+/// The shipped file, adapted to a server with this folder, configuration and HTTP port.
 ///
 /// # Errors
-/// The file no longer names one of the places that are another here.
+/// The file no longer has one of the texts that are replaced.
 ///
 /// # Panics
 /// There is no `doyen` program.

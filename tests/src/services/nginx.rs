@@ -1,4 +1,4 @@
-//! nginx with the shipped configuration, before servers of a test.
+//! nginx with the shipped configuration, in front of servers of a test.
 
 use super::conda;
 use super::debian::tool;
@@ -34,10 +34,10 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts it on this address before these servers, with its files below a folder.
+    /// Starts it on this address in front of these servers, with its files below a folder.
     ///
     /// # Errors
-    /// It cannot be had, or refuses its configuration.
+    /// It cannot be installed, or refuses its configuration.
     pub async fn start(address: SocketAddr, servers: &[SocketAddr], folder: &Path) -> Result<Self> {
         let unused = SocketAddr::new(address.ip(), ports::free(1)?[0]);
         Self::start_with_ui((address, servers), (unused, servers), folder).await

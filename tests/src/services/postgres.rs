@@ -27,8 +27,8 @@ pub struct Postgres {
     folder: TempDir,
 }
 
-/// PostgreSQL's `initdb`, beside which its other programs lie: Debian's newest one that is installed,
-/// else its package is fetched once; says so.
+/// PostgreSQL's `initdb`, beside which its other programs lie: Debian's newest installed one, else
+/// its package is fetched once. `say` reports a fetch.
 ///
 /// # Errors
 /// It is not installed and cannot be fetched, or does not run.
@@ -39,7 +39,7 @@ pub fn initdb(say: &mut dyn FnMut(&str)) -> Result<Tool> {
         programs.filter(|program| program.is_file()).max()
     };
     let initdb = tool_below("postgresql", "initdb", &find, say)?;
-    // What was unpacked below a folder of root's own is out of reach for who runs it.
+    // The user who runs it cannot reach a program that was unpacked below root's own folder.
     run(command(&initdb, "postgres", Path::new("/")).arg("--version"))
         .map_err(|error| anyhow!("{error:#}; remedy: apt-get install postgresql"))?;
     Ok(initdb)
@@ -60,7 +60,7 @@ impl Postgres {
     /// Makes a database and starts its server.
     ///
     /// # Errors
-    /// It cannot be had, or does not come up; the failure shows its last words.
+    /// It cannot be installed, or does not come up; the error shows its last output.
     pub async fn start() -> Result<Self> {
         let mut postgres = Self::empty(initdb(&mut |_| ())?)?;
         let mut init = postgres.command("initdb");
@@ -166,10 +166,10 @@ impl Postgres {
         Ok(count.trim().parse()?)
     }
 
-    /// Starts PgBouncer before this server, with a `pool_mode`; returns it and its port.
+    /// Starts PgBouncer in front of this server, with a `pool_mode`; returns it and its port.
     ///
     /// # Errors
-    /// It cannot be had, or does not come up.
+    /// It cannot be installed, or does not come up.
     pub async fn pgbouncer(&self, mode: &str) -> Result<(Running, u16)> {
         self.pgbouncer_with(mode, "").await
     }
@@ -177,7 +177,7 @@ impl Postgres {
     /// The same, with further lines of its configuration.
     ///
     /// # Errors
-    /// It cannot be had, or does not come up.
+    /// It cannot be installed, or does not come up.
     pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Result<(Running, u16)> {
         let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ())?;
         let port = ports::free(1)?[0];

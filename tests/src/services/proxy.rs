@@ -9,22 +9,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// What the proxy does with what comes.
+/// What the proxy does with the traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// Hands everything on.
+    /// Forwards everything.
     Open,
-    /// Hands requests on at 100 kB a second for each connection.
+    /// Forwards requests at 100 kB a second for each connection.
     Slow,
-    /// Hands requests on and swallows answers.
+    /// Forwards requests and drops responses.
     LosesAnswers,
-    /// Takes connections and bytes, and hands nothing on.
+    /// Accepts connections and bytes, and forwards nothing.
     Hangs,
     /// Closes connections, and new ones at once.
     Cut,
 }
 
-/// A proxy before one address, on a port of loopback; it ends when dropped.
+/// A proxy in front of one address, on a port of loopback; it ends when dropped.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -35,7 +35,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// A proxy before the server of this address.
+    /// A proxy in front of the server of this address.
     ///
     /// # Errors
     /// No port is free.
@@ -67,7 +67,7 @@ impl Proxy {
         self.address
     }
 
-    /// From now on, for connections that are there as well.
+    /// Applies from now on, to existing connections too.
     pub fn set(&self, way: Way) {
         self.way.send_replace(way);
     }
@@ -77,13 +77,13 @@ impl Proxy {
         self.server.send_replace(server);
     }
 
-    /// Bytes that were handed on to the server so far.
+    /// The bytes that were forwarded to the server so far.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.sent.load(Ordering::SeqCst)
     }
 
-    /// Does everything that it can do to connections, one after the other; open again at the end.
+    /// Injects each fault in turn, and is open again at the end.
     pub async fn disturb(&self) {
         for way in [Way::LosesAnswers, Way::Cut, Way::Hangs, Way::LosesAnswers] {
             self.set(way);

@@ -91,7 +91,7 @@ impl Standalone {
         &self.address
     }
 
-    /// Lets both run on.
+    /// Leaves both running.
     #[must_use]
     pub fn keep(self) -> Vec<Kept> {
         let pages = format!("http://{}:{}", self.master.address, self.master.ports.ui);

@@ -61,7 +61,7 @@ impl Yarn {
     /// The same with options.
     ///
     /// # Errors
-    /// Those of [`Self::start`].
+    /// As [`Self::start`].
     pub async fn start_with(
         folder: &Path,
         options: &Options,
@@ -156,7 +156,7 @@ impl Yarn {
         leftovers::of_folder(&self.folder.join("local/usercache"))
     }
 
-    /// Lets both run on.
+    /// Leaves both running.
     #[must_use]
     pub fn keep(mut self) -> Vec<Kept> {
         let keep = |(name, address, running)| Kept::new(name, format!("http://{address}"), running);

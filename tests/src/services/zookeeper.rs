@@ -23,8 +23,8 @@ use tokio::time::timeout;
 pub const VERSION: &str = "3.9.5";
 /// A server or ensemble is up in one to three seconds, on a busy machine in more.
 const UP_WITHIN: Duration = Duration::from_secs(60);
-/// A probe's bound: a stopped server takes connections and says nothing, and one that starts may
-/// leave a question open for ever.
+/// The timeout of a probe: a paused server accepts connections and never responds, and one that is
+/// starting may leave a request open for ever.
 const PROBE: Duration = Duration::from_secs(1);
 const SLF4J: [Jar; 2] = [
     Jar {
@@ -88,8 +88,8 @@ pub struct Options {
     pub hosts: Vec<Host>,
     /// Whether clients can reach it with TLS and a login, too; then quotas are enforced.
     pub is_secured: bool,
-    /// Whether it is measured: then Java compiles what runs often as well as it can, as in production,
-    /// which takes it longer than most tests last.
+    /// For benchmarks: the JVM uses its optimising compiler as in production, whose warm-up takes
+    /// longer than most tests.
     pub is_measured: bool,
     /// The heap of each server, instead of 1 GiB.
     pub heap_mib: Option<u32>,
@@ -178,7 +178,7 @@ impl ZooKeeper {
         each.collect::<Vec<_>>().join(",")
     }
 
-    /// `HOST:PORT` of all but the leader: a session there may read from a moment before.
+    /// `HOST:PORT` of all but the leader. A session there may read stale data.
     pub async fn followers(&self) -> String {
         let leader = self.leader().await;
         let servers = self.servers.iter().enumerate();
@@ -211,11 +211,12 @@ impl ZooKeeper {
             .args([&format!("-Xmx{}m", self.heap_mib), "-XX:+UseSerialGC"])
             .args(self.compiles_little.then_some("-XX:TieredStopAtLevel=1"))
             .args(["-Djava.net.preferIPv4Stack=true", "-cp", &self.class_path])
-            // With a few busy clients each hand-over to another thread is a cost without a gain.
+            // With a few busy clients, passing work to another thread only costs time.
             .arg("-Dzookeeper.nio.numWorkerThreads=0")
             .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain")
             .arg(server.folder.join("zoo.cfg"))
-            // Ctrl-C in a terminal is for the program in front, not for what it left running.
+            // Its own process group, so that Ctrl-C in a terminal does not reach a server that was
+            // left running.
             .process_group(0);
         server.running = Some(Running::start(command, &server.folder, "server")?);
         Ok(())
@@ -224,7 +225,7 @@ impl ZooKeeper {
     /// Types these lines into `zkCli.sh`, connected to the first server.
     ///
     /// # Errors
-    /// It cannot be had, or fails.
+    /// It cannot be installed, or fails.
     pub async fn command_line(&self, lines: &str) -> Result<()> {
         let more = jars::fetch(&[&[COMMAND_LINE], &NETTY[..]].concat(), &mut |_| ())?;
         let more: String = more
@@ -266,7 +267,7 @@ impl ZooKeeper {
         self.servers[index].running = None;
     }
 
-    /// Which server leads; the only one of one leads.
+    /// The index of the leader. A single server counts as one.
     pub async fn leader(&self) -> Option<usize> {
         for (index, server) in self.servers.iter().enumerate() {
             if matches!(
@@ -282,7 +283,7 @@ impl ZooKeeper {
     /// Waits until every server that runs serves.
     ///
     /// # Errors
-    /// Not in time, or a server has ended; the failure shows its last words.
+    /// Not in time, or a server has ended; the error shows its last output.
     pub async fn wait_ready(&mut self) -> Result<()> {
         for server in &mut self.servers {
             let Some(running) = &mut server.running else {
@@ -299,7 +300,7 @@ impl ZooKeeper {
         Ok(())
     }
 
-    /// Lets the servers run on when this is dropped.
+    /// Leaves the servers running when this is dropped.
     #[must_use]
     pub fn keep(mut self) -> Vec<Kept> {
         let servers = self.servers.iter_mut();
@@ -330,7 +331,7 @@ pub async fn mode(server: SocketAddr) -> Option<String> {
 fn configure(java: &Path, folder: &Path, options: &Options) -> Result<Vec<Server>> {
     let count = options.servers.max(1);
     let host = |index| options.hosts.get(index).cloned().unwrap_or(Host::local());
-    // Of clients, of followers, of elections, of clients with TLS.
+    // The ports for clients, followers, elections, and clients with TLS.
     let free = ports::free(count * 4)?;
     let peers: String = free
         .chunks(4)

@@ -1,4 +1,4 @@
-//! What can break at a site, and what then became of it.
+//! The faults of a site, and their outcomes.
 
 use super::history::intruders;
 use super::{InfrastructureFault, Site};
@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Who has no power any more is gone within this.
+/// The processes of a host without power are gone within this time.
 const DEAD_WITHIN: Duration = Duration::from_secs(10);
 
 /// As from another continent, over a bad line.
@@ -46,11 +46,11 @@ pub enum Fault {
     NoStore(Who),
     /// Nothing goes between it and another server.
     Apart(Who),
-    /// Nothing goes from it to another server; all goes back.
+    /// Its packets to another server are dropped; the other direction works.
     Mute(Who),
     /// The firewall of another server refuses it.
     Refused(Who),
-    /// So many of a hundred packets from and to it are lost.
+    /// This percentage of the packets from and to it is lost.
     Lossy(Who, u8),
     /// Packets from and to it are late, and overtake each other.
     Late(Who),
@@ -66,10 +66,10 @@ pub enum Fault {
     Infrastructure(InfrastructureFault),
 }
 
-/// Whom it hits.
+/// The server that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
-    /// Who then holds the office.
+    /// The singleton holder at that time.
     Holder,
     /// This one.
     Server(usize),
@@ -79,14 +79,14 @@ pub enum Who {
     WithDriver,
 }
 
-/// A fault that was, from its beginning until all servers were Up again.
+/// A past fault, from its beginning until all servers were Up again.
 #[derive(Clone, Debug)]
 pub struct Past {
-    /// What broke, for how long, and who ended by itself.
+    /// A description: the fault, its duration, and the servers that exited.
     pub what: String,
     /// When it broke.
     pub from: Instant,
-    /// When it was mended.
+    /// When it was repaired.
     pub over: Instant,
     /// When all servers were Up again.
     pub up: Instant,
@@ -117,8 +117,8 @@ impl Fault {
 }
 
 impl Site {
-    /// Breaks something for so long, mends it, and waits until all servers are Up. Whoever ends by
-    /// itself is started again at once, as systemd or monit would.
+    /// Injects a fault for this time, repairs it, and waits until all servers are Up. A server that
+    /// exits is restarted at once, as by systemd or monit.
     ///
     /// # Errors
     /// Not all come back in time.
@@ -292,8 +292,8 @@ impl Site {
         hdfs.context("this site has no HDFS")
     }
 
-    /// Epochs that more than one life of a server took, by what their logs say after the store had
-    /// accepted it; and by ZooKeeper's own log what was written by somebody without the office.
+    /// Violations of the single holder: epochs that more than one incarnation took, by the servers'
+    /// logs, and writes of others than the holder, by ZooKeeper's transaction log.
     ///
     /// # Errors
     /// The store's log cannot be read.
@@ -307,7 +307,7 @@ impl Site {
     }
 }
 
-/// Two lives at one address are two holders.
+/// Two incarnations at one address are two holders.
 fn doubles(events: impl Iterator<Item = Event>) -> Vec<String> {
     let mut holders: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
     for event in events.filter(|event| event.name == "office-taken") {

@@ -1,4 +1,4 @@
-//! What ZooKeeper did, by its own transaction log: who wrote what only the holder of the office may write.
+//! Checks in ZooKeeper's transaction log that only the singleton holder wrote the holder's records.
 //!
 //! The log is a sequence of jute records, big-endian: a header of 16 bytes, then for each transaction a
 //! checksum, a length, the transaction and `B`; zeros fill the file.
@@ -14,7 +14,8 @@ const BEFORE_TYPE_BYTES: usize = 8 + 4 + 8 + 8;
 const MULTI: i32 = 14;
 const ERROR: i32 = -1;
 const SET_DATA: i32 = 5;
-/// Of nodes that stay, with their state, in containers, and for a time.
+/// The operations that create nodes: persistent, with their state, containers, and with a time to
+/// live.
 const CREATES: [i32; 4] = [1, 15, 19, 21];
 
 /// A node that was created or written.
@@ -24,8 +25,8 @@ struct Write {
     data: String,
 }
 
-/// Epochs that do not rise, and contexts that somebody wrote who did not hold the office then, by the
-/// log in this data folder of a ZooKeeper server.
+/// Epochs that do not rise, and contexts that were written by others than the holder of that time,
+/// by the log in this data folder of a ZooKeeper server.
 ///
 /// # Errors
 /// The log cannot be read.
@@ -105,7 +106,7 @@ fn transactions(log: &[u8]) -> Result<Vec<Vec<Write>>> {
                 writes.extend(write(kind, Jute(inner.buffer()?))?);
             }
             if failed {
-                // What comes before the operation that failed is logged and not done.
+                // The operations before a failed one are logged, but not applied.
                 writes.clear();
             }
         } else {
@@ -125,7 +126,7 @@ fn write(kind: i32, mut body: Jute<'_>) -> Result<Option<Write>> {
     Ok(Some(Write { path, data }))
 }
 
-/// What is left of a text of jute.
+/// The unread rest of a jute record.
 struct Jute<'a>(&'a [u8]);
 
 impl<'a> Jute<'a> {
@@ -141,7 +142,7 @@ impl<'a> Jute<'a> {
         Ok(i32::from_be_bytes(bytes.unwrap_or_default()))
     }
 
-    /// Bytes behind their number; -1 stands for none.
+    /// Bytes after their length; -1 stands for none.
     fn buffer(&mut self) -> Result<&'a [u8]> {
         let length = self.int()?;
         self.skip(usize::try_from(length).unwrap_or(0))

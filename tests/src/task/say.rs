@@ -1,5 +1,5 @@
-//! How work in progress is told: on standard error, with a moving line where that is a terminal and
-//! plain lines where it is not; results on standard output.
+//! Reports progress on standard error, with a moving line on a terminal and plain lines elsewhere.
+//! Results go to standard output.
 
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// A line of results.
 pub fn line(text: impl AsRef<str>) {
-    // Nobody reads on (a closed pipe): there is nobody to tell either.
+    // After a closed pipe there is no reader to report the error to.
     let _ = writeln!(std::io::stdout().lock(), "{}", text.as_ref());
 }
 
@@ -93,7 +93,7 @@ impl Step {
 /// One step from beginning to end.
 ///
 /// # Errors
-/// Those of the work.
+/// The errors of the work.
 pub async fn step<T>(name: impl Into<String>, work: impl Future<Output = Result<T>>) -> Result<T> {
     let step = Step::begin(name);
     match work.await {

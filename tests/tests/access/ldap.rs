@@ -81,7 +81,7 @@ fn plain_realm(url: &str) -> String {
     )
 }
 
-/// It takes names as text, not as a filter.
+/// The realm takes names as text, not as a filter.
 #[needs(OpenLdap)]
 #[tokio::test]
 async fn group_realm_admits_members() {

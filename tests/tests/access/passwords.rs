@@ -54,7 +54,7 @@ async fn roles_give_permissions() {
     assert_nowhere(&server, &["hunter"]);
 }
 
-/// For one user at one address.
+/// The limit is for one user at one address.
 #[tokio::test]
 async fn guessing_is_throttled() {
     let (server, _file) =
@@ -99,7 +99,7 @@ async fn user_name_cannot_forge_audit_lines() {
     assert_nowhere(&server, &["hunter2"]);
 }
 
-/// They create no user.
+/// A mistaken line creates no user.
 #[tokio::test]
 async fn mistakes_are_reported_to_operator() {
     let ini =

@@ -85,7 +85,7 @@ async fn use_counts_while_quota_is_off() {
     site.upload(0, ANN, "a", 200).await;
     site.reload("doyen.quotas.default.bytes = unlimited", "quotas-applied")
         .await;
-    // The other server stores a bound of 120, which the next upload passes by.
+    // The other server stores a limit of 120, which the next upload bypasses.
     let other = site.cluster.api(1).client().clone().authorized(ANN);
     let small = other.call(Call::post("/data/s", "s".repeat(20))).await;
     small.unwrap().expect(&[200]).unwrap();
@@ -100,7 +100,7 @@ async fn use_counts_while_quota_is_off() {
     stop_clean(site.cluster, &[]).await;
 }
 
-/// The valid one ends a stream.
+/// The valid file ends a stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_valid_file_takes_effect() {
     let site = ReloadingServers::start("").await;

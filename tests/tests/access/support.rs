@@ -1,4 +1,4 @@
-//! A server with logins, and clients that use them.
+//! The server that most tests of logins use, and checks of it.
 
 use doyen_tests::api::Api;
 use doyen_tests::cli::Run;

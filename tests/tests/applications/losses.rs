@@ -1,4 +1,4 @@
-//! No output is deleted, and no failure hangs, in silence.
+//! Deleted output and hanging failures are reported.
 
 use super::{SHARED, SparkServers};
 use doyen_tests::application_losses::{

@@ -12,7 +12,7 @@ use doyen_tests::running::{Fault, send};
 use doyen_tests::{procfs, wait};
 use serde_json::json;
 
-/// It exits with 0 when it is told to end, or with an argument ignores that.
+/// It exits with 0 on SIGTERM, or with an argument ignores that signal.
 const WAITS: &str = "import os, signal, sys, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN if sys.argv[1:] else lambda *_: sys.exit(0))
 print('pid', os.getpid(), 'waits')

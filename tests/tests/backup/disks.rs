@@ -75,7 +75,7 @@ impl Drop for Disk {
     }
 }
 
-/// They lose nothing, and can be repeated.
+/// Neither loses anything, and both can be repeated.
 #[needs(Mounts)]
 #[tokio::test]
 async fn restore_and_backup_fill_disk() {

@@ -160,8 +160,7 @@ async fn lost_zookeeper_records_are_repaired() {
 
 /// It goes back while the servers are stopped. The repair awaits the leases.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolled_back_embedded_store()
-{
+async fn rolled_back_embedded_store() {
     let mut site = Fixture::servers(1).start().await;
     let api = site.api(0);
     let answers = populate(&api).await;

@@ -90,7 +90,7 @@ fn signature(secret: &[u8], request: &Request) -> String {
     format!("v1,{}", STANDARD.encode(mac))
 }
 
-/// Signed, and over TLS.
+/// Each callback is signed, and sent over TLS.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_end_is_posted_once() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A web server on loopback that records requests and responds as a test tells it.
+//! A web server on loopback that records requests and responds as a test specifies.
 
 use doyen_tests::certificates::Issued;
 use doyen_tests::fixtures::SOON;

@@ -148,7 +148,8 @@ async fn client_mode_restart_kills_old_application() {
     let processes = doyen_tests::leftovers::of_folder(site.server.path());
     let is_jvm = |command: &str| command.contains("doyen.host.Main");
     let jvm = processes.iter().find(|one| is_jvm(&one.command)).unwrap();
-    // Otherwise it may stop Spark in order before its keeper kills it, which a lost host cannot do.
+    // Otherwise it may stop Spark gracefully before its keeper kills it, which a lost host cannot
+    // do.
     send(jvm.pid, Fault::Stop).unwrap();
     let _silent = doyen_tests::procfs::hold_connections(jvm.pid).unwrap();
     let old = site.yarn.containers();

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 
 /// Proxies through which a worker reaches the staging port.
 struct Detour {
-    /// Before the master's REST port: it makes submissions name the other one.
+    /// In front of the master's REST port: it makes submissions name the other one.
     rest: Stub,
     staging: Stub,
     /// A byte is appended to files whose names start so. Programs and jars still run then.

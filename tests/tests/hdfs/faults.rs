@@ -1,5 +1,5 @@
-//! What the store does when servers fail or refuse: each failure is told in time with its remedy,
-//! nothing is half visible, and what was acknowledged stays.
+//! When servers fail or refuse, the store reports each failure in time with its remedy, shows no
+//! partial object, and keeps what was acknowledged.
 
 use super::support::{
     CALL, absent, bytes, content, ends, fails, halves, is_whole, keep, kept, options, paused,
@@ -41,11 +41,10 @@ async fn single_name_node() {
     back(&store, &["first", "waited", "hung", "after"]).await;
 }
 
-
 /// What was stored is readable in full at once.
 ///
-/// This HDFS closes a file before a DataNode has told of its last block (`num-committed-allowed`), and
-/// until then readers are given the file without that block.
+/// This HDFS closes a file before a DataNode has reported its last block (`num-committed-allowed`),
+/// and until then readers get the file without that block.
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_data_node_reports() {
@@ -59,7 +58,7 @@ async fn late_data_node_reports() {
     }
 }
 
-/// These objects are whole as soon as the DataNodes, which are new, have told what they keep.
+/// These objects are whole as soon as the restarted DataNodes have reported their blocks.
 async fn back(store: &HdfsBinaries, names: &[&str]) {
     for name in names {
         let found = wait::until("what was stored is back", SOON, async || {
@@ -84,7 +83,7 @@ async fn strangers_are_refused(servers: &Hdfs) {
     fails(&parts[1..3], bytes(&theirs, "first")).await;
     fails(&parts[1..3], theirs.delete("first")).await;
     fails(&parts[1..3], theirs.list()).await;
-    // Nor may they make a folder where there is none; who may, need not.
+    // Nor may they create a missing folder. A user with that right need not create it first.
     stranger.dir = format!("{}/missing", servers.url());
     let theirs = HdfsBinaries::open(stranger).unwrap();
     fails(&parts[1..], theirs.put("mine", content("x"))).await;
@@ -92,7 +91,8 @@ async fn strangers_are_refused(servers: &Hdfs) {
 }
 
 async fn wrong_ports_are_told(servers: &Hdfs) {
-    // Nobody listens; a server of something else; one that takes connections and says nothing.
+    // A closed port, a server of another protocol, and one that accepts connections and never
+    // responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let [refused, silent_port] = [1, silent.local_addr().unwrap().port()];
     let told = [refused, servers.web_port(0), silent_port].map(|port| async move {
@@ -116,7 +116,7 @@ async fn wrong_ports_are_told(servers: &Hdfs) {
 async fn damaged_binaries_are_told_and_old_ones_read(servers: &Hdfs, store: &HdfsBinaries) {
     let folder = tempfile::tempdir().unwrap();
     let cache = BinaryCache::open(&folder.path().join("cache"), 1 << 30).unwrap();
-    // The predecessor writes in place: a crash left one of its binaries cut off.
+    // spark-jobserver writes in place: a crash has left one of its binaries truncated.
     let hash = "b5d4045c3f466fa91fe2cc6abe79232a1a57cdf104f7a26e716e0a1e2789df78"; // "ABC"
     let damaged = "967c5a5b7e2fbbe3080a0c5cefea7c279570b16ae8465525538bc3b115267a45"; // "DEF"
     for (name, text) in [(hash, "ABC"), (damaged, "DE")] {
@@ -198,7 +198,7 @@ async fn a_hung_name_node_is_told(servers: &mut Hdfs, store: &HdfsBinaries) {
     reached.await.unwrap();
 }
 
-/// The NameNode closes and renames the file, and nobody hears of it.
+/// The NameNode closes and renames the file, and its responses are lost.
 async fn answers_lost_at_the_end_leave_nothing_half_done(servers: &Hdfs, store: &HdfsBinaries) {
     let server = servers.url().trim_start_matches("hdfs://").parse();
     let proxy = Proxy::start(server.unwrap()).await.unwrap();
@@ -342,8 +342,8 @@ async fn two_name_nodes() {
     soon(&store, "hung").await;
     servers.fault(Node::Name(1), Fault::Continue).unwrap();
     kept(&store, &["first", "killed", "hung"]).await;
-    // The other way round: one that stood still knows nothing of what came since, says that it is the
-    // active one, and is asked first by whoever comes new.
+    // The other way round: a NameNode that was paused has missed the failover, still claims to be
+    // active, and is the first that a new client asks.
     servers.kill(Node::Name(1)).unwrap();
     servers.restart(Node::Name(1)).unwrap();
     servers.wait_ready().await.unwrap();

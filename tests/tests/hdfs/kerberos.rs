@@ -1,4 +1,4 @@
-//! An HDFS that wants tickets of Kerberos and encrypts everything, in a real realm.
+//! An HDFS that requires Kerberos and encrypts everything, in a real realm.
 
 use super::support;
 use doyen_tests::fixtures::{
@@ -47,7 +47,7 @@ impl Secured {
         }
     }
 
-    /// The keys that say that we are `doyen`, whose key is there.
+    /// The settings that log in as `doyen` with this keytab.
     fn keys(&self, keytab: &Path) -> String {
         let principal = self.kerberos.principal("doyen");
         let keytab = keytab.display();

@@ -9,9 +9,9 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// The bound of an answer in these tests.
+/// The timeout of a response in these tests.
 pub(crate) const CALL: Duration = Duration::from_secs(3);
-/// The bound of everything that fails: a few calls, and what a busy machine adds.
+/// The time limit of every failure: a few timeouts, and what a busy machine adds.
 const TOLD_WITHIN: Duration = Duration::from_secs(40);
 /// 64 pieces of this make 4 MiB.
 const PIECE: usize = 64 * 1024;
@@ -26,7 +26,7 @@ pub(crate) async fn servers(datanodes: usize, has_standby: bool) -> hdfs::Hdfs {
     started(options).await
 }
 
-/// The same with one DataNode, for those whom Kerberos knows.
+/// The same with one DataNode and Kerberos.
 pub(crate) async fn secured(identity: hdfs::Identity) -> hdfs::Hdfs {
     let options = hdfs::Options {
         kerberos: Some(identity),
@@ -55,7 +55,7 @@ pub(crate) fn content(text: &str) -> Content {
     stream::iter([Ok(Bytes::from(text.to_owned()))]).boxed()
 }
 
-/// 8 MiB that pause in the middle: the first receiver tells when, the sender lets them go on.
+/// 8 MiB that pause in the middle. The receiver signals the pause, and the sender ends it.
 pub(crate) fn halves(byte: u8) -> (Content, oneshot::Receiver<()>, oneshot::Sender<()>) {
     paused(byte, 64)
 }
@@ -113,7 +113,7 @@ pub(crate) async fn absent(store: &HdfsBinaries, name: &str) {
     assert!(!listed.iter().any(|listed| listed == name), "{listed:?}");
 }
 
-/// It fails in time, and says all of this.
+/// Asserts that it fails in time, with all of these words.
 pub(crate) async fn fails<T: Debug>(
     parts: &[&str],
     work: impl Future<Output = Result<T, BinaryError>>,

@@ -96,7 +96,8 @@ fn name_it_by_a_variable(hdfs: &Hdfs, builder: Builder) -> (Builder, tempfile::T
     (builder, own)
 }
 
-/// Uploads `late`; once more when HDFS stayed away for longer than the server holds an upload.
+/// Uploads `late`, and retries once if HDFS was unavailable for longer than the server holds an
+/// upload.
 async fn upload_late(api: &Api) {
     let uploaded = wait::until("the upload to be taken", SOON, async || {
         let begun = Instant::now();

@@ -9,7 +9,7 @@ use serde_json::json;
 
 const VERSIONED: &str = "tests/jobs/Versioned.scala";
 
-/// Uploads the jar with another text in one of its classes; that text.
+/// Uploads the jar with another text in one of its classes; returns that text.
 async fn upload(context: &Context, name: &str, classes: &Classes, version: usize) -> String {
     let old = b"version-000";
     let new = format!("version-{version:03}");

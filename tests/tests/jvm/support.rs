@@ -159,7 +159,7 @@ impl Context {
         logged.await.unwrap();
     }
 
-    /// Kills a job that must end; the step of the kill that ended it.
+    /// Kills a job that must end; returns the step of the kill that ended it.
     pub(super) async fn kill(&self, job: &str) -> String {
         self.api
             .call(Call::delete(format!("/jobs/{job}")))

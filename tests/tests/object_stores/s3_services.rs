@@ -74,7 +74,7 @@ fn conditions(if_none_match: u16, if_match: u16) -> impl Fn(&Parts) -> Refusal +
     }
 }
 
-/// The first makes a server not ready, and the second is reported.
+/// A service that refuses them makes a server not ready, and one that ignores them is reported.
 #[tokio::test]
 async fn refused_or_ignored_conditions() {
     let refuses = async {

@@ -67,7 +67,7 @@ impl Packages {
         files.find(is_it).unwrap()
     }
 
-    /// Unpacks both; their prefixes.
+    /// Unpacks both; returns their prefixes.
     fn unpack(&self) -> [PathBuf; 2] {
         let [tar, deb] = ["tar", "deb"].map(|name| self.folder.path().join(name));
         fs::create_dir(&tar).unwrap();

@@ -36,7 +36,7 @@ impl Containers {
         self.folder.path().join(name)
     }
 
-    /// Starts a server for each name; `variable` tells a container its name. `places` are further
+    /// Starts a server for each name, which it reads from `variable`. `places` are further
     /// replacements. Each configuration must pass `doyen config check` without an unknown key.
     pub(super) fn start(
         &mut self,

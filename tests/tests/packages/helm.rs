@@ -21,7 +21,7 @@ use std::process::Command;
 
 const CHART: &str = "docs/deploy/helm/doyen";
 const INGRESS: &str = "jobs.example.org";
-/// The least that the chart installs with.
+/// The minimal values with which the chart installs.
 const REQUIRED: &str = "image.repository=doyen,postgres.url=postgres://doyen@db/doyen,\
                         auth.tokenSecret.name=tokens";
 /// What the book recommends.
@@ -49,7 +49,7 @@ fn template(home: &Path, values: &str) -> Command {
     )
 }
 
-/// Creates the token file of the volume `secrets`; the token.
+/// Creates the token file of the volume `secrets`; returns the token.
 fn create_token(secrets: &Path) -> String {
     fs::create_dir_all(secrets).unwrap();
     let mut command = cli::doyen("token create admin --permissions * --file");
@@ -308,7 +308,7 @@ fn every_variant_passes_config_check() {
     }
 }
 
-/// Runs Helm at the API server; its output.
+/// Runs Helm at the API server; returns its output.
 fn release(kubernetes: &Kubernetes, home: &Path, arguments: &[&str]) -> String {
     let mut command = helm(home, arguments);
     let token = fs::read_to_string(kubernetes.token_file(ADMIN)).unwrap();

@@ -92,7 +92,8 @@ async fn waiting_commits_share_a_flush() {
     assert_eq!(number(&server, "SELECT doyen_commits()"), 137);
 }
 
-/// Whether the WAL of this work tells standbys that a transaction has more subtransactions than they keep.
+/// Whether the WAL of this work reports to standbys a transaction with more subtransactions than
+/// they keep.
 async fn overflows(server: &Postgres, work: impl Future<Output = ()>) -> bool {
     let position = || server.query("SELECT pg_current_wal_flush_lsn()").unwrap();
     let start = position();

@@ -209,7 +209,7 @@ async fn relayed_driver_learns_of_loss() {
     stop_clean(cluster, &[]).await;
 }
 
-/// And none in another store.
+/// No loss is counted in another store.
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_loss_is_counted_once() {

@@ -140,7 +140,7 @@ async fn restricted_role(server: &Postgres) -> String {
     url
 }
 
-/// Its role lacks `CREATE`.
+/// The driver's role lacks `CREATE`.
 #[needs(Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_driver_frees_the_lock() {

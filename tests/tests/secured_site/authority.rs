@@ -78,7 +78,7 @@ fn write_released_authority(site: &Path) {
     fs::write(site.join("ca.key"), key.serialize_pem()).unwrap();
 }
 
-/// Also after an older site has renewed its certificates.
+/// Such a client connects also after an older site has renewed its certificates.
 #[needs(OpenSsl)]
 #[tokio::test]
 async fn tls_1_2_with_p_256() {

@@ -121,7 +121,8 @@ pub(super) async fn enumerate<S: Site>(name: &str, site: &S) -> Vec<String> {
     failures
 }
 
-/// Tells a cut that holds others up from a busy machine: it does so each time, also alone.
+/// Distinguishes a cut that blocks others from a busy machine: it blocks them each time, also
+/// alone.
 async fn always_stalls<S: Site>(
     site: &S,
     (operation, messages, part): (Operation<S>, usize, Part),

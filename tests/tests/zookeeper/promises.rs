@@ -107,7 +107,7 @@ async fn reads_see_every_acknowledged_commit() {
     polls.await.unwrap();
 }
 
-/// A driver watches its own part. What others write does not reach it, and is read anew each time.
+/// A driver watches its own part. What others write does not reach it, and is read again each time.
 #[needs(Java)]
 #[tokio::test]
 async fn partial_watch_reports_only_its_part() {

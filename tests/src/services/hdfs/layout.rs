@@ -48,7 +48,8 @@ pub(super) fn configure(
     let replication = replication.to_string();
     let mut all = vec![
         ("dfs.replication".to_owned(), replication.as_str()),
-        // By default a restart waits for half a minute, and a dead DataNode is one after ten.
+        // By default a restart waits for half a minute, and a DataNode is declared dead after ten
+        // minutes.
         ("dfs.namenode.safemode.extension".to_owned(), "0"),
         ("dfs.heartbeat.interval".to_owned(), "1"),
         ("dfs.namenode.heartbeat.recheck-interval".to_owned(), "1000"),
@@ -94,8 +95,8 @@ pub(super) fn configure(
     Ok(())
 }
 
-/// A fresh name space in `to`: copied from one that was formatted before, since that takes a Java
-/// process of two seconds. All of a version are alike, and meet nowhere.
+/// Copies a name space that was formatted before into `to`, since formatting takes a JVM two
+/// seconds. The copies share their ids, but never meet.
 pub(super) async fn name_space(
     version: &str,
     to: &Path,
@@ -115,7 +116,7 @@ pub(super) async fn name_space(
             let words = crate::running::tail(&run.stderr(), 12);
             bail!("HDFS was not formatted: {ended}\n{words}");
         }
-        // Another process may have been quicker, with the same.
+        // Another process may have stored the same content first.
         if let Err(error) = fs::rename(&folder, &kept)
             && !kept.is_dir()
         {

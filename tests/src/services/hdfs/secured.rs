@@ -1,11 +1,11 @@
-//! What the files of an HDFS say when everybody must show a ticket of Kerberos.
+//! The configuration of an HDFS that requires Kerberos.
 
 use anyhow::Result;
 use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Who all servers of an HDFS are in Kerberos.
+/// The Kerberos identity of all servers of an HDFS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// `NAME/localhost@REALM`.
@@ -14,13 +14,13 @@ pub struct Identity {
     pub keytab: PathBuf,
     /// Where the realm's centre is: a `krb5.conf`.
     pub config: PathBuf,
-    /// Who may do everything besides, without the realm.
+    /// A further superuser, without the realm.
     pub superuser: String,
 }
 
 impl Identity {
-    /// Adds to the files that servers and clients read. All that moves is encrypted: that asks most of a
-    /// client.
+    /// Adds to the files that servers and clients read. All traffic is encrypted, which is the
+    /// hardest case for a client.
     pub(super) fn secure(&self, conf: &Path, more: &[(String, String)]) -> Result<()> {
         let principal = &self.principal;
         let keytab = &self.keytab.display().to_string();
@@ -57,7 +57,7 @@ impl Identity {
         Ok(())
     }
 
-    /// What Java must be told before the name of its class.
+    /// The JVM's options, which precede the name of its class.
     pub(super) fn of_java(&self) -> String {
         format!("-Djava.security.krb5.conf={}", self.config.display())
     }

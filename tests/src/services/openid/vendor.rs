@@ -19,7 +19,7 @@ impl Parameters {
     }
 }
 
-/// Whose habits a mock has.
+/// The vendor that a mock imitates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vendor {
     /// Microsoft Entra ID.

@@ -1,4 +1,4 @@
-//! What a server needs so that clients reach it with TLS, and show who they are by SASL.
+//! The configuration of a server with TLS and SASL logins.
 
 use super::super::jars::Jar;
 use anyhow::{Result, bail};
@@ -9,7 +9,7 @@ use std::process::Command;
 
 /// The only user that it knows, as `user:password`.
 pub const LOGIN: &str = "doyen:se:cret";
-/// Of the file that holds its key.
+/// The password of the file that holds its key.
 const STORE_PASSWORD: &str = "changeit";
 /// The certificate of the only client that it takes, and its key, which opens nothing else.
 const CLIENT: [(&str, &str); 2] = [
@@ -64,7 +64,8 @@ pub struct Secured {
     pub client: (PathBuf, PathBuf),
 }
 
-/// Makes key, certificate and user in the server's folder; gives the lines of its configuration.
+/// Creates key, certificate and user in the server's folder, and returns the lines of its
+/// configuration.
 pub(super) fn prepare(
     java: &Path,
     folder: &Path,
@@ -123,12 +124,12 @@ pub(super) fn prepare(
     ))
 }
 
-/// The file that says whom the server knows.
+/// The file with the server's users.
 pub(super) fn users(folder: &Path) -> PathBuf {
     folder.join("users.conf")
 }
 
-/// Every Java has it beside it.
+/// Every Java has `keytool` beside `java`.
 fn keytool(java: &Path, store: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
     let output = Command::new(java.with_file_name("keytool"))
         .args(arguments)

@@ -1,4 +1,4 @@
-//! A proxy before the store, which can silence a client inside a commit.
+//! A proxy in front of the store, which can silence a client inside a commit.
 //!
 //! The store's end of that connection stays open and answers keep-alives, as behind a pooler.
 

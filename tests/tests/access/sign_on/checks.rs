@@ -79,7 +79,7 @@ async fn fallback_claim_for_missing_audience() {
     }
 }
 
-/// Until that is turned off. Missing groups are reported.
+/// They do so until that is turned off. Missing groups are reported.
 #[tokio::test]
 async fn groups_grant_roles_by_name() {
     let (site, provider) = SignOnServers::start(Vendor::Entra, "oidc.roles-claim = groups").await;

@@ -293,7 +293,7 @@ async fn restart_renews_proxy_user_tokens() {
     );
 }
 
-/// It serves both deploy modes, but no proxy user.
+/// The keytab serves both deploy modes, but no proxy user.
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_keytab_with_direct_access() {

@@ -64,7 +64,7 @@ impl Objects {
     }
 }
 
-/// Server 0 is new. The old one takes the creator for the owner, but its writes keep the hand-over.
+/// Server 0 is new. The old one takes the creator for the owner, but its writes keep the transfer.
 pub(super) async fn hand_over_beside_old_server(site: &FeatureUpgrade) {
     let [new, old] = site.user("alice");
     old.upload_executable("gift", ECHO).await.unwrap();
