@@ -143,7 +143,7 @@ async fn play(cluster: &mut Cluster, work: &Work) -> Result<Findings> {
 
     let (victim, role) = oldest(cluster).await?;
     let survivors = cluster.others(victim);
-    let fault = Faulted::new(cluster, victim).await?;
+    let fault = Victim::new(cluster, victim).await?;
     let (start, samples) = step(
         format!("kill server {victim} (pid {}), {role}", fault.pid),
         async { kill_under_load(cluster, victim, &survivors).await },
@@ -159,7 +159,7 @@ async fn play(cluster: &mut Cluster, work: &Work) -> Result<Findings> {
     findings.longest_call_ms = summary.longest_ms;
     findings.failover_ms = gap_ms(&samples, &survivors, start.instant)
         .context("a survivor has answered no context operation")?;
-    timeline::tell(
+    timeline::print(
         cluster,
         &survivors,
         &fault.address,
@@ -191,13 +191,13 @@ async fn oldest(cluster: &Cluster) -> Result<(usize, &'static str)> {
 }
 
 /// The state of the server that will be killed, before the fault.
-struct Faulted {
+struct Victim {
     address: String,
     pid: u32,
     epoch: u64,
 }
 
-impl Faulted {
+impl Victim {
     async fn new(cluster: &Cluster, victim: usize) -> Result<Self> {
         let server = cluster.server(victim);
         let pid = server.pid().context("the oldest server does not run")?;

@@ -8,7 +8,7 @@ use doyen_tests::task::say;
 use std::time::Instant;
 
 /// Prints it.
-pub(super) fn tell(
+pub(super) fn print(
     cluster: &Cluster,
     survivors: &[usize],
     victim: &str,
@@ -99,9 +99,9 @@ mod tests {
             wall_ms: 100.0,
             gone_ms: 0.5,
         };
-        let told = first(&events, &start, "seen", |e| e.name == "proof-of-death");
-        assert_eq!(told, (Some(2.0), "seen (server 1)".to_owned()));
-        let told = first(&events, &start, "left", |e| e.name == "left");
-        assert_eq!(told, (None, "left".to_owned()));
+        let line = first(&events, &start, "seen", |e| e.name == "proof-of-death");
+        assert_eq!(line, (Some(2.0), "seen (server 1)".to_owned()));
+        let line = first(&events, &start, "left", |e| e.name == "left");
+        assert_eq!(line, (None, "left".to_owned()));
     }
 }

@@ -1,5 +1,5 @@
 //! The demo builds only what it runs, and the tests reuse all of that.
-#![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
+#![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 use doyen_tests::running::run;
 use serde_json::Value;

@@ -1,5 +1,5 @@
 //! The lines that `cargo xtask demo --keep` prints.
-#![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
+#![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 use doyen_tests::fixtures::SOON;
 use doyen_tests::leftovers;
@@ -17,19 +17,20 @@ fn commands_printed_by_keep_work() {
         .env("DOYEN_BIN", find_doyen())
         .output()
         .unwrap();
-    let told = told(&output);
+    let printed = stdout_of(&output);
     assert!(
-        !told.contains("not logged"),
-        "the timeline has holes: {told}"
+        !printed.contains("not logged"),
+        "the timeline has holes: {printed}"
     );
-    let summary: Map<String, Value> = serde_json::from_str(told.lines().last().unwrap()).unwrap();
+    let summary: Map<String, Value> =
+        serde_json::from_str(printed.lines().last().unwrap()).unwrap();
     // Their names stay.
     let names =
         "calls driver_survived failed_calls failover_ms leftovers longest_call_ms ok seconds";
     assert!(summary.keys().eq(names.split(' ')), "{summary:?}");
-    let (_, left) = told.split_once("Left up. Folder: ").unwrap();
+    let (_, left) = printed.split_once("Left up. Folder: ").unwrap();
     let folder = Path::new(left.split_once(';').unwrap().0);
-    let _swept = Swept(folder);
+    let _swept = Sweeper(folder);
     let lines: Vec<&str> = left.lines().filter(|line| line.starts_with("  ")).collect();
     let answers = [
         "\"holder\"",
@@ -50,7 +51,7 @@ fn commands_printed_by_keep_work() {
             .envs(curl.environment())
             .output()
             .unwrap();
-        let said = self::told(&output);
+        let said = stdout_of(&output);
         assert!(said.contains(answer), "`{line}` says {said}");
     }
     let left = leftovers::of_folder(folder);
@@ -59,16 +60,16 @@ fn commands_printed_by_keep_work() {
 }
 
 /// Kills the processes that use this folder, also when the test fails.
-struct Swept<'a>(&'a Path);
+struct Sweeper<'a>(&'a Path);
 
-impl Drop for Swept<'_> {
+impl Drop for Sweeper<'_> {
     fn drop(&mut self) {
         leftovers::sweep(self.0, SOON);
     }
 }
 
 /// The output of a command that must succeed.
-fn told(output: &Output) -> String {
+fn stdout_of(output: &Output) -> String {
     let words = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{words}");
     String::from_utf8_lossy(&output.stdout).into_owned()

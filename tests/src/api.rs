@@ -441,13 +441,13 @@ mod tests {
     #[test]
     fn conditions_of_all_up() {
         let holder = json!("127.0.0.1:1");
-        let one = ["127.0.0.1:1".to_owned()];
+        let single = ["127.0.0.1:1".to_owned()];
         let state = |status, reachable, holder| {
             ClusterState::parse(&view(status, reachable, holder)).unwrap()
         };
-        assert!(state("Leaving", true, &holder).all_up(&one).is_err());
-        assert!(state("Up", false, &holder).all_up(&one).is_err());
-        assert!(state("Up", true, &Value::Null).all_up(&one).is_err());
+        assert!(state("Leaving", true, &holder).all_up(&single).is_err());
+        assert!(state("Up", false, &holder).all_up(&single).is_err());
+        assert!(state("Up", true, &Value::Null).all_up(&single).is_err());
         let two = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];
         assert!(state("Up", true, &holder).all_up(&two).is_err());
         assert!(ClusterState::parse(&json!({"epoch": 1})).is_err());

@@ -1,7 +1,7 @@
 //! What an application's variables, supervision and grace period must do wherever it runs.
 
 use crate::api::Api;
-use crate::applications::{Ended, SOON, end, run, submit, upload};
+use crate::applications::{Completion, SOON, end, run, submit, upload};
 use crate::http::Call;
 use crate::jvm::JobApi;
 use crate::{wait, wheel};
@@ -52,7 +52,7 @@ pub async fn logged(api: &Api, job: &str, text: &str, count: usize) -> Result<St
 ///
 /// # Panics
 /// The job does not end as killed.
-pub async fn kill(api: &Api, job: &str) -> Result<Ended> {
+pub async fn kill(api: &Api, job: &str) -> Result<Completion> {
     api.client()
         .call_within(Call::delete(format!("/jobs/{job}")), SOON)
         .await?;

@@ -2,7 +2,7 @@
 
 use crate::api::Api;
 use crate::application_control::{kill, logged};
-use crate::applications::{Ended, run, submit, upload};
+use crate::applications::{Completion, run, submit, upload};
 use crate::wheel;
 use anyhow::Result;
 use serde_json::json;
@@ -217,7 +217,7 @@ pub async fn check_kill(api: &Api, context: Option<&str>) -> Result<()> {
             json!({"file": file, "args": args, "gracePeriod": "1s", "context": context});
         let job = submit(api, &application).await?;
         logged(api, &job, "it waits", 1).await?;
-        let Ended { report, log, .. } = kill(api, &job).await?;
+        let Completion { report, log, .. } = kill(api, &job).await?;
         assert_eq!(report["result"]["stack"], format!("rung: {rung}"), "{log}");
         for text in ["were killed: sleep", "left unfinished.csv in /"] {
             assert!(log.contains(text), "{text} in {log}");

@@ -33,14 +33,14 @@ sys.exit(int(sys.argv[1]))
 
 /// An application that has ended.
 #[derive(Debug)]
-pub struct Ended {
+pub struct Completion {
     /// `GET /jobs/<id>`.
     pub report: Value,
     /// Its whole log.
     pub log: String,
 }
 
-impl Ended {
+impl Completion {
     /// # Panics
     /// It has another exit code, or its log and its error lack one of these texts.
     #[track_caller]
@@ -90,7 +90,7 @@ pub async fn submit(api: &Api, application: &Value) -> Result<String> {
 
 /// # Errors
 /// It does not end in time.
-pub async fn end(api: &Api, job: &str) -> Result<Ended> {
+pub async fn end(api: &Api, job: &str) -> Result<Completion> {
     let report = wait::until("the application ends", SOON, async || {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let report = api.job(job).await?;
@@ -101,12 +101,12 @@ pub async fn end(api: &Api, job: &str) -> Result<Ended> {
     });
     let report = report.await?;
     let log = api.get(format!("/jobs/{job}/log")).await?.text();
-    Ok(Ended { report, log })
+    Ok(Completion { report, log })
 }
 
 /// # Errors
 /// As [`submit`] and [`end`].
-pub async fn run(api: &Api, application: &Value) -> Result<Ended> {
+pub async fn run(api: &Api, application: &Value) -> Result<Completion> {
     end(api, &submit(api, application).await?).await
 }
 
@@ -159,7 +159,7 @@ pub async fn check_script(api: &Api, context: Option<&str>) -> Result<()> {
 ///
 /// # Panics
 /// A check fails.
-pub async fn check_class(api: &Api, jar: &str, context: Option<&str>) -> Result<Ended> {
+pub async fn check_class(api: &Api, jar: &str, context: Option<&str>) -> Result<Completion> {
     let ended = run(
         api,
         &json!({"file": jar, "args": ["7"], "context": context}),

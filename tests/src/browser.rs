@@ -2,7 +2,7 @@
 
 use crate::fixtures::SOON;
 use crate::http::{Call, Client};
-use crate::running::{self, Fault, Running};
+use crate::running::{self, ChildProcess, Fault};
 use crate::{ports, wait};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ pub struct Browser {
     session: String,
     /// The browser's own process, while it runs.
     pid: Option<u32>,
-    driver: Running,
+    driver: ChildProcess,
 }
 
 impl Drop for Browser {
@@ -69,7 +69,7 @@ impl Browser {
         let mut command = Command::new(CHROMEDRIVER);
         // The browser leaves files there when it is killed.
         command.arg(format!("--port={port}")).env("TMPDIR", folder);
-        let driver = Running::start(command, folder, "chromedriver")?;
+        let driver = ChildProcess::start(command, folder, "chromedriver")?;
         let client = Client::new((Ipv4Addr::LOCALHOST, port).into());
         wait::until("chromedriver is ready", START, async || {
             let reply = client.call(Call::get("/status")).await?;
@@ -111,7 +111,7 @@ impl Browser {
         bail!("chromedriver: {}\n{said}", reply.brief())
     }
 
-    async fn tell(&self, verb: &str, body: &Value) -> Result<Value> {
+    async fn post(&self, verb: &str, body: &Value) -> Result<Value> {
         self.ask(&format!("/session/{}/{verb}", self.session), body)
             .await
     }
@@ -121,7 +121,7 @@ impl Browser {
     /// # Errors
     /// It cannot be loaded.
     pub async fn open(&self, url: &str) -> Result<()> {
-        self.tell("url", &json!({ "url": url })).await.map(drop)
+        self.post("url", &json!({ "url": url })).await.map(drop)
     }
 
     /// What this JavaScript expression gives in the page.
@@ -130,7 +130,7 @@ impl Browser {
     /// It throws.
     pub async fn eval(&self, expression: &str) -> Result<Value> {
         let body = json!({ "script": format!("return ({expression});"), "args": [] });
-        self.tell("execute/sync", &body).await
+        self.post("execute/sync", &body).await
     }
 
     /// Presses keys, one after the other, on what has the focus.
@@ -143,7 +143,7 @@ impl Browser {
         });
         let actions: Vec<_> = strokes.collect();
         let body = json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": actions }] });
-        self.tell("actions", &body).await.map(drop)
+        self.post("actions", &body).await.map(drop)
     }
 
     /// Clicks the element that this CSS selector finds.
@@ -151,7 +151,7 @@ impl Browser {
     /// # Errors
     /// There is none, or it cannot be clicked.
     pub async fn click(&self, selector: &str) -> Result<()> {
-        self.tell_element(selector, "click", &json!({})).await
+        self.post_to_element(selector, "click", &json!({})).await
     }
 
     /// Types text into a field, or chooses the file at this path.
@@ -159,7 +159,7 @@ impl Browser {
     /// # Errors
     /// There is no such field.
     pub async fn fill(&self, selector: &str, text: &str) -> Result<()> {
-        self.tell_element(selector, "value", &json!({ "text": text }))
+        self.post_to_element(selector, "value", &json!({ "text": text }))
             .await
     }
 
@@ -170,7 +170,7 @@ impl Browser {
     pub async fn click_and_confirm(&self, selector: &str) -> Result<()> {
         let click = async || self.click(selector).await;
         wait::until(selector, SOON, click).await?;
-        self.tell("alert/accept", &json!({})).await.map(drop)
+        self.post("alert/accept", &json!({})).await.map(drop)
     }
 
     /// Waits until this JavaScript expression is true in the page.
@@ -204,17 +204,17 @@ impl Browser {
     /// The browser refuses.
     pub async fn devtools(&self, command: &str, params: &Value) -> Result<Value> {
         let body = json!({ "cmd": command, "params": params });
-        self.tell("goog/cdp/execute", &body).await
+        self.post("goog/cdp/execute", &body).await
     }
 
-    async fn tell_element(&self, selector: &str, verb: &str, params: &Value) -> Result<()> {
+    async fn post_to_element(&self, selector: &str, verb: &str, params: &Value) -> Result<()> {
         let body = json!({ "using": "css selector", "value": selector });
-        let found = self.tell("element", &body).await?;
+        let found = self.post("element", &body).await?;
         let id = found
             .as_object()
             .and_then(|found| found.values().next()?.as_str());
         let id = id.with_context(|| format!("no element id for {selector}"))?;
-        self.tell(&format!("element/{id}/{verb}"), params)
+        self.post(&format!("element/{id}/{verb}"), params)
             .await
             .map(drop)
     }
@@ -225,7 +225,7 @@ impl Browser {
     /// # Errors
     /// The driver refuses.
     pub async fn log(&self, kind: &str) -> Result<Vec<String>> {
-        let lines = self.tell("se/log", &json!({ "type": kind })).await?;
+        let lines = self.post("se/log", &json!({ "type": kind })).await?;
         let lines = lines.as_array().cloned().unwrap_or_default();
         let text = |line: &Value| line["message"].as_str().unwrap_or_default().to_owned();
         Ok(lines.iter().map(text).collect())

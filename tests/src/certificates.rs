@@ -15,7 +15,7 @@ pub struct Authority {
 /// A certificate for `localhost` and 127.0.0.1 with its key, valid for servers and clients.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Issued {
+pub struct CertificateFiles {
     /// The certificate, as PEM.
     pub certificate_file: PathBuf,
     /// Its key, as PEM.
@@ -50,7 +50,7 @@ impl Authority {
     ///
     /// # Errors
     /// The files cannot be written.
-    pub fn issue(&self, name: &str) -> Result<Issued> {
+    pub fn issue(&self, name: &str) -> Result<CertificateFiles> {
         self.issue_until(name, 2200)
     }
 
@@ -58,7 +58,7 @@ impl Authority {
     ///
     /// # Errors
     /// The files cannot be written.
-    pub fn issue_expired(&self, name: &str) -> Result<Issued> {
+    pub fn issue_expired(&self, name: &str) -> Result<CertificateFiles> {
         self.issue_until(name, 2020)
     }
 
@@ -85,10 +85,10 @@ impl Authority {
         Ok(params.signed_by(key, &self.issuer)?.pem())
     }
 
-    fn issue_until(&self, name: &str, year: i32) -> Result<Issued> {
+    fn issue_until(&self, name: &str, year: i32) -> Result<CertificateFiles> {
         let key = KeyPair::generate()?;
         let certificate = self.sign(name, &key, date_time_ymd(year, 1, 1))?;
-        let issued = Issued {
+        let issued = CertificateFiles {
             certificate_file: self.ca_file.with_file_name(format!("{name}.crt")),
             key_file: self.ca_file.with_file_name(format!("{name}.key")),
         };
@@ -98,7 +98,7 @@ impl Authority {
     }
 }
 
-impl Issued {
+impl CertificateFiles {
     /// The configuration that gives the HTTP port this certificate.
     #[must_use]
     pub fn https_settings(&self) -> String {

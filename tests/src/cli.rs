@@ -2,7 +2,7 @@
 
 use crate::fixtures::SOON;
 use crate::program::find_doyen;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use crate::wait;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -19,14 +19,14 @@ pub fn doyen(line: &str) -> Command {
     command
 }
 
-/// Runs a command in the foreground. [`Started`] runs one in the background.
+/// Runs a command in the foreground. [`Background`] runs one in the background.
 pub trait Run {
     /// Blocks until it ends. Its output must be UTF-8.
-    fn run(&mut self) -> Ended;
+    fn run(&mut self) -> Outcome;
 }
 
 impl Run for Command {
-    fn run(&mut self) -> Ended {
+    fn run(&mut self) -> Outcome {
         let output = self.output().expect("the program starts");
         let is_text = str::from_utf8(&output.stdout).and(str::from_utf8(&output.stderr));
         assert!(is_text.is_ok(), "{output:?}");
@@ -36,7 +36,7 @@ impl Run for Command {
 
 /// A program that has ended.
 #[derive(Debug)]
-pub struct Ended {
+pub struct Outcome {
     /// `None` if a signal ended it.
     pub code: Option<i32>,
     /// Its standard output.
@@ -45,7 +45,7 @@ pub struct Ended {
     pub stderr: String,
 }
 
-impl Ended {
+impl Outcome {
     /// Standard output, then standard error.
     #[must_use]
     pub fn text(&self) -> String {
@@ -96,7 +96,7 @@ impl Ended {
     }
 }
 
-impl From<Output> for Ended {
+impl From<Output> for Outcome {
     fn from(output: Output) -> Self {
         Self {
             code: output.status.code(),
@@ -108,17 +108,18 @@ impl From<Output> for Ended {
 
 /// A program in the background. Dropping it kills the program.
 #[derive(Debug)]
-pub struct Started {
-    running: Running,
+pub struct Background {
+    running: ChildProcess,
     _output: TempDir,
 }
 
-impl Started {
+impl Background {
     /// Starts it.
     pub fn new(command: impl BorrowMut<Command>) -> Self {
         let output = tempfile::tempdir().expect("a temporary folder");
         Self {
-            running: Running::start(command, output.path(), "client").expect("the program starts"),
+            running: ChildProcess::start(command, output.path(), "client")
+                .expect("the program starts"),
             _output: output,
         }
     }
@@ -139,16 +140,16 @@ impl Started {
     }
 
     /// Waits for its end, long enough for a client that runs Spark jobs.
-    pub async fn end(self) -> Ended {
+    pub async fn end(self) -> Outcome {
         self.end_within(SOON * 7).await
     }
 
     /// The same with another timeout.
-    pub async fn end_within(mut self, limit: Duration) -> Ended {
+    pub async fn end_within(mut self, limit: Duration) -> Outcome {
         let status = self.running.wait(limit).await;
         let stderr = self.running.stderr();
         let status = status.unwrap_or_else(|error| panic!("{error:#}\n{stderr}"));
-        Ended {
+        Outcome {
             code: status.code(),
             stdout: self.running.stdout(),
             stderr,

@@ -12,7 +12,7 @@ use crate::api::{Api, ClusterState};
 use crate::hosts::Host;
 use crate::http::Client;
 use crate::leftovers::{self, Leftover};
-use crate::running::{Fault, Running, send, tail};
+use crate::running::{ChildProcess, Fault, send, tail};
 use crate::{events, ports, wait};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs;
@@ -100,7 +100,7 @@ pub struct Server {
     pub config: PathBuf,
     /// The program that its next start runs.
     pub program: PathBuf,
-    running: Option<Running>,
+    running: Option<ChildProcess>,
 }
 
 impl Server {
@@ -120,7 +120,7 @@ impl Server {
     ///
     /// # Errors
     /// It does not run.
-    pub fn process(&mut self) -> Result<&mut Running> {
+    pub fn process(&mut self) -> Result<&mut ChildProcess> {
         let address = self.address();
         self.running
             .as_mut()
@@ -130,7 +130,7 @@ impl Server {
     /// Its pid, while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.running.as_ref().map(Running::pid)
+        self.running.as_ref().map(ChildProcess::pid)
     }
 }
 
@@ -268,7 +268,7 @@ impl Cluster {
                 .iter()
                 .map(|(name, value)| (name, value)),
         );
-        server.running = Some(Running::start(
+        server.running = Some(ChildProcess::start(
             command,
             &self.path,
             &format!("server-{index}"),
@@ -384,7 +384,10 @@ impl Cluster {
         let mut ended = None;
         let outcome = wait::until("all servers Up", UP_WITHIN, async || {
             for index in indices {
-                let status = self.servers[*index].running.as_mut().map(Running::ended);
+                let status = self.servers[*index]
+                    .running
+                    .as_mut()
+                    .map(ChildProcess::ended);
                 if !matches!(status, Some(Ok(None))) {
                     ended = Some(*index);
                     return Ok(());
@@ -528,7 +531,7 @@ impl Cluster {
             let _ = folder.keep();
         }
         for server in &mut self.servers {
-            let _ = server.running.take().map(Running::keep);
+            let _ = server.running.take().map(ChildProcess::keep);
         }
         self.path.clone()
     }

@@ -24,8 +24,8 @@ impl Event {
     pub fn parse(line: &str) -> Option<Self> {
         let line: Value = serde_json::from_str(line).ok()?;
         let name = field(&line, "event")?.as_str()?.to_owned();
-        let stamp = field(&line, "timestamp")?.as_str()?;
-        let at = OffsetDateTime::parse(stamp, &Rfc3339).ok()?;
+        let timestamp = field(&line, "timestamp")?.as_str()?;
+        let at = OffsetDateTime::parse(timestamp, &Rfc3339).ok()?;
         let at_ms = (at - OffsetDateTime::UNIX_EPOCH).as_seconds_f64() * 1000.0;
         Some(Self { name, at_ms, line })
     }

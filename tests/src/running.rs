@@ -62,13 +62,13 @@ pub fn run(command: &mut Command) -> Result<String> {
 
 /// A child process that is killed when this is dropped. Its output goes to two files.
 #[derive(Debug)]
-pub struct Running {
+pub struct ChildProcess {
     child: Child,
     stdout: PathBuf,
     stderr: PathBuf,
 }
 
-impl Running {
+impl ChildProcess {
     /// Starts it; output is appended to `<name>.out` and `<name>.err` in `folder`.
     ///
     /// # Errors
@@ -156,7 +156,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Killing fails only when it has ended already.
         let _ = self.child.kill();
@@ -184,7 +184,7 @@ mod tests {
             "-c",
             "trap 'echo bye; exit 7' TERM; echo hello >&2; while :; do sleep 0.01; done",
         ]);
-        let mut child = Running::start(command, folder.path(), "child").unwrap();
+        let mut child = ChildProcess::start(command, folder.path(), "child").unwrap();
         while !child.stderr().contains("hello") {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -203,7 +203,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("sleep");
         command.arg("60");
-        let child = Running::start(command, folder.path(), "child").unwrap();
+        let child = ChildProcess::start(command, folder.path(), "child").unwrap();
         let pid = child.pid();
         drop(child);
         assert!(!procfs::is_alive(pid));

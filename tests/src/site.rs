@@ -5,7 +5,7 @@ mod history;
 mod infrastructure;
 mod spark;
 
-pub use fault::{Fault, Past, Who};
+pub use fault::{Fault, FaultRecord, Victim};
 pub use infrastructure::{InfrastructureFault, Store};
 pub use spark::SparkCluster;
 

@@ -176,7 +176,7 @@ async fn malformed_bodies_are_refused() {
         .run_job(CONTEXT, "quick", "quick", &Value::Null)
         .await
         .unwrap();
-    assert_eq!(result, json!({"ok": true}), "the server lives");
+    assert_eq!(result, json!({"ok": true}), "the server still runs");
     stop_clean(cluster, &[CONTEXT]).await;
 }
 

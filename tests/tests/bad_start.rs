@@ -1,7 +1,7 @@
 //! Servers that cannot start say why, with the remedy, and exit 2 (usage) or 1; peers that are none
 //! of ours are refused.
 
-use doyen_tests::cli::{Ended, Run, Started};
+use doyen_tests::cli::{Background, Outcome, Run};
 use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster, prepare_process_context, stop_clean};
 use doyen_tests::{cli, leftovers, wait};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
@@ -13,10 +13,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 /// Starts a server with this configuration file, and waits for its end.
-async fn start(folder: &Path, config: &str) -> Ended {
+async fn start(folder: &Path, config: &str) -> Outcome {
     let file = folder.join("server.conf");
     fs::write(&file, config).unwrap();
-    let server = Started::new(cli::doyen("server --config").arg(&file));
+    let server = Background::new(cli::doyen("server --config").arg(&file));
     let end = server.end_within(SOON).await;
     leftovers::sweep(folder, SOON);
     end
@@ -191,22 +191,22 @@ async fn peer_of_another_store_refused() {
     );
     let mut other = Fixture::servers(1).settings(settings).prepare();
     other.start_server(0).unwrap();
-    let told = wait::until("the refusal is told", SOON, async || {
+    let logged = wait::until("the refusal is logged", SOON, async || {
         let log = other
             .server_mut(0)
             .process()
             .map_err(|error| format!("{error:#}"))?
             .stderr();
         let ours_log = ours.logs(200);
-        let is_told = |text: &str| text.contains("has the store");
-        if is_told(&log) || is_told(&ours_log) {
+        let has_refusal = |text: &str| text.contains("has the store");
+        if has_refusal(&log) || has_refusal(&ours_log) {
             Ok(())
         } else {
-            Err("not told".to_owned())
+            Err("not logged".to_owned())
         }
     })
     .await;
-    told.unwrap();
+    logged.unwrap();
     let state = ours.state(0).await.unwrap();
     assert_eq!(state.members.len(), 1, "{state:?}");
     ours.api(0).create_process_context(CONTEXT).await.unwrap();

@@ -5,7 +5,7 @@ use doyen_tests::cli::{self, Run};
 use doyen_tests::fixtures::{Fixture, SOON, drivers};
 use doyen_tests::load::{ORDERS, Stream};
 use doyen_tests::running::{Fault as Signal, send};
-use doyen_tests::site::{Fault, Site, Who};
+use doyen_tests::site::{Fault, Site, Victim};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ async fn free_lock_proves_no_death() {
     deleted.expect(&[200]).unwrap();
 
     // Without a connection to the driver, the holder checks it every second.
-    let paused = Fault::PauseDriver(Who::WithDriver);
+    let paused = Fault::PauseDriver(Victim::WithDriver);
     site.suffer(paused, Duration::from_secs(5)).await.unwrap();
     stream.next_batch(SOON).await.unwrap();
     assert_eq!(stream.overlaps(), [""; 0]);

@@ -199,7 +199,7 @@ async fn monit_restarts_and_stops_servers() {
     let first = ready_other_than(0).await;
     send(first, Fault::Kill).unwrap();
     let second = ready_other_than(first).await;
-    monit.tell(&["stop", "doyen1"]).unwrap();
+    monit.run_command(&["stop", "doyen1"]).unwrap();
     wait::until("the server has left", SOON, async || {
         if procfs::is_alive(second) {
             Err("it runs")

@@ -37,7 +37,7 @@ impl Report {
 
     fn of_command(mut command: Command, config: &Path, flags: &[&str], settings: &[&str]) -> Self {
         command.args(["--json", "--config"]).arg(config).args(flags);
-        command.args(settings.iter().map(|one| format!("--set={one}")));
+        command.args(settings.iter().map(|setting| format!("--set={setting}")));
         let output = command.run();
         let report = serde_json::from_str(&output.stdout);
         let report: Value = report.unwrap_or_else(|_| panic!("{output:?}"));

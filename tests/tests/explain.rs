@@ -184,13 +184,15 @@ async fn causes_are_followed(browser: &Browser) {
 async fn browser_ends_with_its_test() {
     let folder = tempfile::tempdir().unwrap();
     let browser = Browser::start(folder.path()).await.unwrap();
-    let pid = browser.pid().expect("chromedriver tells the browser's pid");
+    let pid = browser
+        .pid()
+        .expect("chromedriver reports the browser's pid");
     assert!(procfs::is_alive(pid));
     drop(browser);
     let gone = wait::until("the browser is gone", Duration::from_secs(20), async || {
         (!procfs::is_alive(pid))
             .then_some(())
-            .ok_or_else(|| format!("{pid} lives"))
+            .ok_or_else(|| format!("{pid} still runs"))
     });
     gone.await.unwrap();
 }

@@ -85,7 +85,10 @@ async fn killed_oldest_fails_no_request() {
     cluster.kill(victim).await.unwrap();
     all_kinds_succeed(&load, fault).await;
     let holder = cluster.holder().await.unwrap();
-    assert!(survivors.contains(&holder), "the office went to {holder}");
+    assert!(
+        survivors.contains(&holder),
+        "the singleton went to {holder}"
+    );
     let state = cluster.state(holder).await.unwrap();
     assert!(state.epoch > epoch, "epoch {} after {epoch}", state.epoch);
 

@@ -134,11 +134,16 @@ impl BookDeployment {
                 self.api(index).ready().await?;
                 let state = self.api(index).cluster().await?;
                 state.all_up(&addresses)?;
-                oldest = state.members.into_iter().find(|one| one.age == Some(0));
+                oldest = state
+                    .members
+                    .into_iter()
+                    .find(|member| member.age == Some(0));
             }
-            let index = addresses
-                .iter()
-                .position(|one| oldest.as_ref().is_some_and(|oldest| oldest.address == *one));
+            let index = addresses.iter().position(|address| {
+                oldest
+                    .as_ref()
+                    .is_some_and(|oldest| oldest.address == *address)
+            });
             index.with_context(|| format!("the oldest is {oldest:?}"))
         });
         up.await.unwrap()

@@ -77,7 +77,7 @@ async fn results_outgrow_zookeeper(jobs: usize, budget_mib: u64, heap_mib: Optio
     let moved = wait::until("most payloads are objects", MEASURED, async || {
         let shards = std::fs::read_dir(&shards).unwrap().flatten();
         let count = shards
-            .flat_map(|one| one.path().read_dir().unwrap())
+            .flat_map(|shard| shard.path().read_dir().unwrap())
             .count();
         (count > jobs * 3 / 2)
             .then_some(())
@@ -143,8 +143,8 @@ async fn full_store_refuses_until_expiry() {
             .unwrap(),
         api.call(Call::post("/sessions", "{}")).await.unwrap(),
     ] {
-        let is_told = refused.text().contains("raise doyen.store-budget");
-        assert!(refused.status == 503 && is_told, "{}", refused.brief());
+        let is_named = refused.text().contains("raise doyen.store-budget");
+        assert!(refused.status == 503 && is_named, "{}", refused.brief());
     }
     assert_eq!(submit(&api, "first", &config).await.json()["jobId"], first);
     assert_eq!(

@@ -8,7 +8,7 @@ use doyen_tests::cli::Run;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{Fixture, SOON, cluster, stop_clean};
 use doyen_tests::program::root;
-use doyen_tests::running::Running;
+use doyen_tests::running::ChildProcess;
 use doyen_tests::services::postgres::Postgres;
 use doyen_tests::{ports, wait};
 use serde_json::{Value, json};
@@ -92,7 +92,7 @@ async fn until_doctor_names(cluster: &Cluster, index: usize, cause: Cause, words
         let mut command = server.host.command(&server.program);
         command.args(["doctor", "--config"]).arg(&server.config);
         command.env_remove("SPARK_HOME");
-        Running::start(command, folder.path(), "doctor")
+        ChildProcess::start(command, folder.path(), "doctor")
     };
     let verdict = match cause.severity() {
         Severity::Outage => "FAIL  server",

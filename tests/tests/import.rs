@@ -7,7 +7,7 @@ mod rest;
 #[path = "import/zookeeper.rs"]
 mod zookeeper;
 
-use doyen_tests::cli::{Ended, Started};
+use doyen_tests::cli::{Background, Outcome};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::SOON;
 use serde_json::Value;
@@ -20,13 +20,13 @@ use time::{Duration, OffsetDateTime, UtcOffset};
 const DONE: &[u8] = b"\xAC\xED\x00\x05t\x00\x04done";
 
 /// Runs `doyen import` into this cluster.
-async fn import(cluster: &Cluster, arguments: &[&str]) -> Ended {
+async fn import(cluster: &Cluster, arguments: &[&str]) -> Outcome {
     let mut command = cluster.doyen("import");
     command
         .args(arguments)
         .env_remove("HADOOP_CONF_DIR")
         .env_remove("HADOOP_HOME");
-    let ended = Started::new(command).end_within(SOON).await;
+    let ended = Background::new(command).end_within(SOON).await;
     assert!(ended.code.is_some(), "{ended:?}");
     ended
 }
@@ -55,7 +55,9 @@ fn assert_problems(report: &Value, expected: &[(&str, &str)]) {
     let problems = report["problems"].as_array().unwrap();
     assert_eq!(problems.len(), expected.len(), "{problems:#?}");
     for (name, words) in expected {
-        let is_it = |one: &Value| one["name"] == *name && one["reason"].to_string().contains(words);
+        let is_it = |problem: &Value| {
+            problem["name"] == *name && problem["reason"].to_string().contains(words)
+        };
         assert!(
             problems.iter().any(is_it),
             "{name}: {words} in {problems:#?}"
@@ -69,7 +71,7 @@ async fn get(cluster: &Cluster, path: &str) -> Value {
 }
 
 /// The ids of `GET /jobs`, in its order.
-async fn listed(cluster: &Cluster) -> Vec<String> {
+async fn job_ids(cluster: &Cluster) -> Vec<String> {
     let jobs = get(cluster, "/jobs").await;
     let id = |job: &Value| job["jobId"].as_str().unwrap().to_owned();
     jobs.as_array().unwrap().iter().map(id).collect()

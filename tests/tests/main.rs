@@ -1,7 +1,7 @@
 //! Whole programs on real parts: one program of tests, so that those that wait run beside others.
 //!
 //! One topic a file: `cargo xtask test -- site::`.
-#![allow(clippy::unwrap_used, reason = "a test tells what broke by panicking")]
+#![allow(clippy::unwrap_used, reason = "a test reports a failure by panicking")]
 
 #[macro_use(needs)]
 extern crate doyen_tests;

@@ -32,7 +32,7 @@ async fn spark_is_refused_and_process_works(mut cluster: Fixture, parts: &[&str]
     api.wait_context("sparkless", &["ERROR"], SOON)
         .await
         .unwrap();
-    assert_eq!(cluster.ended(&[0]), [], "the server lives");
+    assert_eq!(cluster.ended(&[0]), [], "the server still runs");
     prepare_process_context(&api).await.unwrap();
     let result = api.run_job(CONTEXT, "quick", "quick", &Value::Null).await;
     assert_eq!(result.unwrap(), json!({"ok": true}));

@@ -35,22 +35,22 @@ async fn read(store: &dyn BinaryDao, name: &str) -> Vec<u8> {
 }
 
 /// Whichever of a put and the sweep's delete comes first, the object exists after the put.
-async fn check_a_put_outlives_a_concurrent_sweep(one: &dyn BinaryDao, other: &dyn BinaryDao) {
+async fn check_a_put_outlives_a_concurrent_sweep(first: &dyn BinaryDao, other: &dyn BinaryDao) {
     const AGE: Duration = Duration::from_secs(5);
     let names: Vec<String> = (0..12).map(|number| format!("swept-{number}")).collect();
     for name in &names {
-        one.put(name, content("x")).await.unwrap();
+        first.put(name, content("x")).await.unwrap();
     }
     tokio::time::sleep(AGE + Duration::from_millis(100)).await;
     let (renewed, names) = names.split_first().unwrap();
-    one.put(renewed, content("x")).await.unwrap();
+    first.put(renewed, content("x")).await.unwrap();
     let ages = other.page(None).await.unwrap().objects;
     let age = |name: &String| ages.iter().find(|(found, _)| found == name).unwrap().1;
     assert!(age(renewed) < age(names.last().unwrap()), "{ages:?}");
     for (delay, name) in (0..).zip(names) {
         let put = async {
             tokio::time::sleep(Duration::from_millis(2 * delay)).await;
-            one.put(name, content("x")).await
+            first.put(name, content("x")).await
         };
         let (put, deleted) = tokio::join!(put, other.delete_older(name, AGE));
         assert!(put.is_ok() && deleted.is_ok(), "{put:?} {deleted:?}");

@@ -112,9 +112,13 @@ async fn it_passes_the_conformance_suite() {
     check_metadata(|| Arc::new(store(&server, server.port, SOON))).await;
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into()).await;
     let proxy = proxy.unwrap();
-    let bound = Duration::from_millis(800);
+    let store_timeout = Duration::from_millis(800);
     let port = proxy.address().port();
-    check_faults(|| Arc::new(store(&server, port, bound)), proxy.disturb()).await;
+    check_faults(
+        || Arc::new(store(&server, port, store_timeout)),
+        proxy.disturb(),
+    )
+    .await;
 }
 
 /// After the server's death and restart, operations succeed again.
@@ -124,14 +128,14 @@ async fn operations_time_out_while_it_hangs() {
     let mut server = server().await;
     let proxy = Proxy::start(([127, 0, 0, 1], server.port).into()).await;
     let proxy = proxy.unwrap();
-    let bound = Duration::from_millis(800);
-    let store = store(&server, proxy.address().port(), bound);
+    let store_timeout = Duration::from_millis(800);
+    let store = store(&server, proxy.address().port(), store_timeout);
     commit(&store, "a").await;
 
     proxy.set(Way::Hangs);
     let start = Instant::now();
     assert_eq!(store.commit(create("b")).await, CommitOutcome::Unknown);
-    assert!(start.elapsed() < bound * 2, "{:?}", start.elapsed());
+    assert!(start.elapsed() < store_timeout * 2, "{:?}", start.elapsed());
     let said = wait::until("it says what is wrong", SOON, async || {
         store.trouble().ok_or_else(|| "nothing".to_owned())
     });

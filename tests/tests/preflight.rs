@@ -1,6 +1,6 @@
 //! `config check`, `doctor` and a starting server agree on what the host lacks.
 
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{Fixture, SOON};
 use doyen_tests::needs;
@@ -20,7 +20,7 @@ fn site(settings: &str) -> Fixture {
 }
 
 async fn doyen(site: &Cluster, line: &str) -> (Option<i32>, String) {
-    let ended = Started::new(site.doyen(line)).end_within(SOON).await;
+    let ended = Background::new(site.doyen(line)).end_within(SOON).await;
     (ended.code, ended.text())
 }
 

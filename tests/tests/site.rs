@@ -2,7 +2,7 @@
 
 use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, prepare_process_context};
 use doyen_tests::load::{Load, Orders, Plan, Sample, gap_ms, sum_up};
-use doyen_tests::site::{Fault, Site, Who};
+use doyen_tests::site::{Fault, Site, Victim};
 use doyen_tests::{hosts, wait};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ async fn no_fault_loses_a_job() {
     let proxy = site.proxy().await.unwrap();
     let orders = Orders::start(proxy.address(), site.cluster.path(), EVERY);
     let mut orders = orders.await.unwrap();
-    let holder = Who::Holder;
+    let holder = Victim::Holder;
     for (fault, seconds, leaves_out) in [
         (Fault::Alone(holder), 4, false),
         (Fault::Apart(holder), 4, false),
@@ -51,7 +51,7 @@ async fn no_fault_loses_a_job() {
         (Fault::Stop(holder), 4, false),
         (Fault::Kill(holder), 1, false),
         (Fault::NameNode, 2, false),
-        (Fault::PowerOff(Who::WithoutDriver), 4, false),
+        (Fault::PowerOff(Victim::WithoutDriver), 4, false),
         // The others decide after 8 s, on a busy machine later.
         (Fault::Alone(holder), 18, true),
     ] {
@@ -85,7 +85,7 @@ async fn partitioned_driver_catches_up() {
     site.slow_down_drivers().unwrap();
     for _ in 0..3 {
         assert_eq!(site.cluster.look_after(CALM).await.unwrap(), []);
-        let cut = site.suffer(Fault::Alone(Who::WithDriver), Duration::from_secs(18));
+        let cut = site.suffer(Fault::Alone(Victim::WithDriver), Duration::from_secs(18));
         let back = cut.await.unwrap().up;
         // New jobs may overtake the backlog, so a prompt one does not show its end.
         wait::until("the backlog has drained", SOON, async || {
@@ -124,7 +124,7 @@ async fn partition_of_two_servers() {
     assert_eq!(
         status.code(),
         Some(75),
-        "left out, it asks to be started again"
+        "a downed server asks to be restarted"
     );
 
     // As systemd or monit would, long before the heal.

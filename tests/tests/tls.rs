@@ -1,7 +1,7 @@
 //! TLS on the HTTP port and on the cluster port.
 
 use anyhow::{Result, anyhow};
-use doyen_tests::certificates::{Authority, Issued};
+use doyen_tests::certificates::{Authority, CertificateFiles};
 use doyen_tests::cli::Run;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster, prepare_process_context, stop_clean};
@@ -19,7 +19,7 @@ fn trusting(authority: &Path) -> ClientBuilder {
     Client::builder().no_proxy().tls_certs_only([root])
 }
 
-fn identity(issued: &Issued) -> Identity {
+fn identity(issued: &CertificateFiles) -> Identity {
     let parts = [&issued.certificate_file, &issued.key_file].map(|file| fs::read(file).unwrap());
     Identity::from_pem(&parts.concat()).unwrap()
 }
@@ -205,7 +205,7 @@ async fn jks_works_after_conversion() {
     stop_clean(cluster, &[]).await;
 }
 
-fn cluster_tls(authority: &Authority, issued: &Issued, mode: &str) -> String {
+fn cluster_tls(authority: &Authority, issued: &CertificateFiles, mode: &str) -> String {
     let own = issued.settings("doyen.cluster-tls");
     let ca = authority.ca_file();
     format!("{own}doyen.cluster-tls {{ mode = {mode}, ca-file = {ca:?} }}\n")

@@ -5,7 +5,7 @@ use doyen_tests::cli::Run;
 use doyen_tests::cluster::STOP_WITHIN;
 use doyen_tests::fixtures::{CONTEXT, SOON, cluster, prepare_process_context, stop_clean};
 use doyen_tests::http::Client;
-use doyen_tests::running::{Fault, Running};
+use doyen_tests::running::{ChildProcess, Fault};
 use doyen_tests::{cli, leftovers, ports, wait};
 use serde_json::Value;
 use std::net::Ipv4Addr;
@@ -75,7 +75,7 @@ async fn server_runs_without_a_file() {
     command.env("XDG_DATA_HOME", home.path());
     command.arg(format!("--set=spark.jobserver.port={}", free[0]));
     command.arg(format!("--set=akka.remote.netty.tcp.port={}", free[1]));
-    let mut server = Running::start(command, home.path(), "server").unwrap();
+    let mut server = ChildProcess::start(command, home.path(), "server").unwrap();
     let api = Api::new(Client::new((Ipv4Addr::LOCALHOST, free[0]).into()));
     wait::until("it is ready", SOON, async || api.ready().await)
         .await

@@ -1,5 +1,4 @@
 //! The store in ZooKeeper, on real servers: what it promises, and what it does when they fail.
-//! Without Java these tests say so and pass.
 
 #[path = "zookeeper/backlog.rs"]
 mod backlog;

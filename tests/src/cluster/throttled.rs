@@ -1,7 +1,7 @@
 //! A cluster whose store is behind a [`Throttle`].
 
 use super::{Cluster, Options, SOON};
-use crate::running::Running;
+use crate::running::ChildProcess;
 use crate::services::postgres::Postgres;
 use crate::services::throttle::{Protocol, Throttle};
 use crate::services::zookeeper::{self, ZooKeeper};
@@ -18,7 +18,7 @@ pub struct ThrottledCluster {
     pub cluster: Cluster,
     /// The proxy, which servers and drivers share.
     pub throttle: Throttle,
-    embedded: Option<Running>,
+    embedded: Option<ChildProcess>,
     _zookeeper: Option<ZooKeeper>,
     _postgres: Option<Postgres>,
 }
@@ -69,12 +69,12 @@ impl ThrottledCluster {
     }
 }
 
-async fn start_embedded(cluster: &Cluster, throttle: &mut Throttle) -> Result<Running> {
+async fn start_embedded(cluster: &Cluster, throttle: &mut Throttle) -> Result<ChildProcess> {
     let mut command = Command::new(&cluster.options.program);
     command
         .args(["store", "--data-dir"])
         .arg(cluster.data_dir());
-    let store = Running::start(command, cluster.path(), "store")?;
+    let store = ChildProcess::start(command, cluster.path(), "store")?;
     let socket = cluster.data_dir().join("store/socket");
     let exists = async || socket.exists().then_some(()).ok_or_else(|| store.stderr());
     wait::until("the store's socket", SOON, exists).await?;

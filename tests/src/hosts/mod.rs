@@ -203,12 +203,12 @@ impl Network {
     ///
     /// # Errors
     /// `nft` fails.
-    pub fn between(&mut self, one: usize, other: usize, way: Way) -> Result<()> {
-        let one = self.hosts[one].address;
+    pub fn between(&mut self, first: usize, other: usize, way: Way) -> Result<()> {
+        let first = self.hosts[first].address;
         let other = self.hosts[other].address;
         self.change(|ways| {
-            ways.set(one, other, way);
-            ways.set(other, one, way);
+            ways.set(first, other, way);
+            ways.set(other, first, way);
         })
     }
 

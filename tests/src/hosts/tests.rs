@@ -1,7 +1,7 @@
 //! The hosts themselves, seen through small programs.
 
 use super::*;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use crate::{needs, wait};
 use std::time::Duration;
 
@@ -66,10 +66,10 @@ fn python(host: &Host, script: &str, arguments: &[&str]) -> Command {
     command
 }
 
-async fn serve(host: &Host, script: &str, folder: &Path) -> Running {
+async fn serve(host: &Host, script: &str, folder: &Path) -> ChildProcess {
     let address = host.address().to_string();
     let command = python(host, script, &[&address, "serve"]);
-    let server = Running::start(command, folder, &address).unwrap();
+    let server = ChildProcess::start(command, folder, &address).unwrap();
     wait::until("the server", Duration::from_secs(20), async || {
         let said = server.stdout();
         if said.contains("up") {

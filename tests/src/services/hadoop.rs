@@ -23,7 +23,7 @@ pub(super) fn site(properties: &[(impl Display, impl Display)]) -> String {
 }
 
 /// The jars of a list with a SHA-256 and a path on each line.
-pub(super) fn listed(list: &'static str) -> Vec<Jar> {
+pub(super) fn parse_jars(list: &'static str) -> Vec<Jar> {
     let pairs = list.lines().filter_map(|line| line.split_once(' '));
     pairs.map(|(sha256, path)| Jar { path, sha256 }).collect()
 }

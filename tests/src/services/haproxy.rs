@@ -1,10 +1,10 @@
 //! HAProxy with the configuration that is shipped, in front of servers of a test.
 
-use super::Kept;
+use super::DetachedServer;
 use super::debian::tool;
 use crate::ports;
 use crate::program::root;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use anyhow::{Result, bail};
 use std::fmt::Display;
 use std::fs;
@@ -26,7 +26,7 @@ const SERVER: &str = "  server ";
 #[derive(Debug)]
 pub struct HaProxy {
     address: SocketAddr,
-    running: Running,
+    running: ChildProcess,
 }
 
 impl HaProxy {
@@ -73,7 +73,7 @@ impl HaProxy {
         fs::write(&file, text)?;
         let mut command = haproxy.command();
         command.args(["-db", "-f"]).arg(&file).process_group(0);
-        let mut running = Running::start(command, folder, "haproxy")?;
+        let mut running = ChildProcess::start(command, folder, "haproxy")?;
         super::serving("HAProxy", &mut running, UP_WITHIN, async || {
             super::listens(address).await
         })
@@ -89,8 +89,12 @@ impl HaProxy {
 
     /// Leaves it running.
     #[must_use]
-    pub fn keep(self) -> Vec<Kept> {
-        vec![Kept::new("haproxy", self.address.to_string(), self.running)]
+    pub fn keep(self) -> Vec<DetachedServer> {
+        vec![DetachedServer::new(
+            "haproxy",
+            self.address.to_string(),
+            self.running,
+        )]
     }
 }
 

@@ -5,10 +5,10 @@ mod secured;
 
 pub use secured::Identity;
 
-use super::{Kept, hadoop, jars};
+use super::{DetachedServer, hadoop, jars};
 use crate::hosts::Host;
 use crate::http::{Call, Client};
-use crate::running::{Fault, Running, tail};
+use crate::running::{ChildProcess, Fault, tail};
 use crate::{ports, wait};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use layout::{NAME_SERVICE, Ports};
@@ -27,7 +27,7 @@ const UP_WITHIN: Duration = Duration::from_secs(90);
 /// The timeout of a probe: a paused server accepts connections and never responds.
 const PROBE: Duration = Duration::from_secs(1);
 /// An administrator's command is a Java process of two seconds.
-const TOLD_WITHIN: Duration = Duration::from_secs(60);
+const ENDS_WITHIN: Duration = Duration::from_secs(60);
 
 /// What to start.
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ struct Server {
     address: String,
     /// Class and arguments.
     arguments: Vec<String>,
-    running: Option<Running>,
+    running: Option<ChildProcess>,
 }
 
 /// The servers, which end when this is dropped.
@@ -103,7 +103,7 @@ impl Hdfs {
             "HDFS needs Java 11 or later: install one (Debian: `apt install \
                  openjdk-17-jre-headless`) or set JAVA_HOME",
         )?;
-        let files = jars::fetch(&hadoop::listed(JARS), say)?;
+        let files = jars::fetch(&hadoop::parse_jars(JARS), say)?;
         let (temporary, folder) = match &options.folder {
             Some(path) => (None, path.clone()),
             None => {
@@ -281,7 +281,7 @@ impl Hdfs {
         // Its own process group, so that Ctrl-C in a terminal does not reach a server that was left
         // running.
         command.process_group(0);
-        let running = Running::start(command, &self.folder, &log_name(node))?;
+        let running = ChildProcess::start(command, &self.folder, &log_name(node))?;
         self.servers[index].running = Some(running);
         Ok(())
     }
@@ -364,8 +364,8 @@ impl Hdfs {
             command.env("KRB5KEYTAB", &identity.keytab);
         }
         let log = tempfile::tempdir_in(&self.folder)?;
-        let mut running = Running::start(command, log.path(), "admin")?;
-        let ended = running.wait(TOLD_WITHIN).await?;
+        let mut running = ChildProcess::start(command, log.path(), "admin")?;
+        let ended = running.wait(ENDS_WITHIN).await?;
         if ended.success() {
             return Ok(());
         }
@@ -497,10 +497,10 @@ impl Hdfs {
 
     /// Leaves the servers running.
     #[must_use]
-    pub fn keep(self) -> Vec<Kept> {
+    pub fn keep(self) -> Vec<DetachedServer> {
         let running = self.servers.into_iter().filter_map(|server| {
             let name = log_name(server.node);
-            Some(Kept::new(&name, server.address, server.running?))
+            Some(DetachedServer::new(&name, server.address, server.running?))
         });
         running.collect()
     }

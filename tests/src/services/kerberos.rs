@@ -3,7 +3,7 @@
 use super::debian::{Tool, tool};
 use crate::fixtures::Builder;
 use crate::ports;
-use crate::running::{Fault, Running, run};
+use crate::running::{ChildProcess, Fault, run};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -24,7 +24,7 @@ pub struct Kerberos {
     /// Next to it lie the other programs.
     kdc: Tool,
     address: SocketAddr,
-    running: Option<Running>,
+    running: Option<ChildProcess>,
     folder: TempDir,
 }
 
@@ -67,7 +67,7 @@ impl Kerberos {
             .args(["create", "-s", "-P", "doyen"]))?;
         let mut kdc = kerberos.command("krb5kdc")?;
         kdc.arg("-n");
-        let mut running = Running::start(kdc, kerberos.folder.path(), "krb5kdc")?;
+        let mut running = ChildProcess::start(kdc, kerberos.folder.path(), "krb5kdc")?;
         let address = kerberos.address;
         super::serving("Kerberos", &mut running, UP_WITHIN, async || {
             super::listens(address).await

@@ -3,7 +3,7 @@
 use super::jars::{Jar, fetch};
 use crate::http::{Call, Client};
 use crate::ports;
-use crate::running::{Running, run};
+use crate::running::{ChildProcess, run};
 use anyhow::Result;
 use serde_json::Value;
 use std::fs;
@@ -27,7 +27,7 @@ pub struct Keycloak {
     /// `http://HOST:PORT`.
     pub url: String,
     /// Its process, for faults.
-    pub running: Running,
+    pub running: ChildProcess,
 }
 
 impl Keycloak {
@@ -55,7 +55,7 @@ impl Keycloak {
             .env("KC_BOOTSTRAP_ADMIN_USERNAME", ADMIN)
             .env("KC_BOOTSTRAP_ADMIN_PASSWORD", ADMIN)
             .env("JAVA_OPTS_APPEND", "-XX:TieredStopAtLevel=1");
-        let mut running = Running::start(command, folder, "keycloak")?;
+        let mut running = ChildProcess::start(command, folder, "keycloak")?;
         let client = Client::new(address);
         super::serving("Keycloak", &mut running, UP_WITHIN, async || {
             let reply = client.call(Call::get(format!("/realms/{name}"))).await;

@@ -1,9 +1,9 @@
 //! Kubernetes' API server with etcd, on loopback. There is no kubelet, scheduler or controller, so
 //! a pod stays `Pending` until a test writes its status.
 
-use super::{Kept, conda};
+use super::{DetachedServer, conda};
 use crate::ports;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use anyhow::{Result, anyhow, ensure};
 use reqwest::{Certificate, Client, Method};
 use serde_json::Value;
@@ -26,8 +26,8 @@ pub const USER: &str = "doyen";
 #[derive(Debug)]
 pub struct Kubernetes {
     admin: Admin,
-    api_server: Running,
-    etcd: Running,
+    api_server: ChildProcess,
+    etcd: ChildProcess,
     etcd_url: String,
 }
 
@@ -69,7 +69,7 @@ impl Kubernetes {
             .arg(format!("--advertise-client-urls={etcd_url}"))
             .arg(format!("--listen-peer-urls=http://127.0.0.1:{}", free[1]))
             .process_group(0);
-        let etcd = Running::start(command, folder, "etcd")?;
+        let etcd = ChildProcess::start(command, folder, "etcd")?;
         let mut command = Command::new(api_server);
         command
             .arg(format!("--etcd-servers={etcd_url}"))
@@ -85,7 +85,7 @@ impl Kubernetes {
             .arg(file("token-auth-file", "tokens.csv"))
             .arg(file("cert-dir", "certs"))
             .process_group(0);
-        let mut api_server = Running::start(command, folder, "kube-apiserver")?;
+        let mut api_server = ChildProcess::start(command, folder, "kube-apiserver")?;
         let folder = folder.to_owned();
         let admin = Admin { url, folder };
         super::serving("the API server", &mut api_server, UP_WITHIN, async || {
@@ -131,10 +131,10 @@ impl Kubernetes {
 
     /// Leaves both running.
     #[must_use]
-    pub fn keep(self) -> Vec<Kept> {
+    pub fn keep(self) -> Vec<DetachedServer> {
         vec![
-            Kept::new("kube-apiserver", self.admin.url, self.api_server),
-            Kept::new("etcd", self.etcd_url, self.etcd),
+            DetachedServer::new("kube-apiserver", self.admin.url, self.api_server),
+            DetachedServer::new("etcd", self.etcd_url, self.etcd),
         ]
     }
 }

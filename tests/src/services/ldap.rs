@@ -1,9 +1,9 @@
 //! OpenLDAP with the suffix `dc=example,dc=org`, over plain LDAP and over TLS.
 
 use super::debian::tool;
-use crate::certificates::Issued;
+use crate::certificates::CertificateFiles;
 use crate::ports;
-use crate::running::{Running, run};
+use crate::running::{ChildProcess, run};
 use anyhow::Result;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,7 +20,7 @@ pub struct OpenLdap {
     /// `ldaps://HOST:PORT`.
     pub secure_url: String,
     /// Its process, for faults.
-    pub running: Running,
+    pub running: ChildProcess,
 }
 
 impl OpenLdap {
@@ -29,7 +29,11 @@ impl OpenLdap {
     ///
     /// # Errors
     /// It cannot be fetched, or refuses the entries.
-    pub async fn start(folder: &Path, entries: &str, certificate: &Issued) -> Result<Self> {
+    pub async fn start(
+        folder: &Path,
+        entries: &str,
+        certificate: &CertificateFiles,
+    ) -> Result<Self> {
         let slapd = tool("slapd", "slapd", &mut |text| eprintln!("{text}"))?;
         // The program is `ROOT/usr/sbin/slapd`.
         let root = slapd.program().ancestors().nth(3).unwrap_or(Path::new("/"));
@@ -71,7 +75,7 @@ impl OpenLdap {
         command
             .args(["-d", "0", "-h", &format!("{url} {secure_url}"), "-f"])
             .arg(&config);
-        let mut running = Running::start(command, folder, "slapd")?;
+        let mut running = ChildProcess::start(command, folder, "slapd")?;
         super::serving("OpenLDAP", &mut running, UP_WITHIN, async || {
             super::listens(secure).await
         })

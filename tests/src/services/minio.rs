@@ -3,7 +3,7 @@
 use super::conda;
 use crate::http::{Call, Client};
 use crate::ports;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use anyhow::Result;
 use std::fs;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ pub const SECRET: &str = "doyen-test-secret";
 pub struct Minio {
     /// Where it listens.
     pub address: SocketAddr,
-    _running: Running,
+    _running: ChildProcess,
     folder: TempDir,
 }
 
@@ -54,7 +54,7 @@ impl Minio {
             ("MINIO_BROWSER", "off"),
             ("MINIO_CALLHOME_ENABLE", "off"),
         ]);
-        let mut running = Running::start(command, folder.path(), "minio")?;
+        let mut running = ChildProcess::start(command, folder.path(), "minio")?;
         let client = Client::new(address);
         let is_healthy = async || {
             let reply = client.call(Call::get("/minio/health/cluster")).await;

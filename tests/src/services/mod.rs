@@ -24,7 +24,7 @@ pub mod throttle;
 pub mod yarn;
 pub mod zookeeper;
 
-use crate::running::{Fault, Running, send, tail};
+use crate::running::{ChildProcess, Fault, send, tail};
 use crate::{procfs, wait};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,7 @@ pub use xtask::machine::java_program;
 
 /// A server that runs on after the program that started it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct DetachedServer {
     /// What it is.
     pub name: String,
     /// Where it listens.
@@ -47,10 +47,10 @@ pub struct Kept {
     pub pid: u32,
 }
 
-impl Kept {
+impl DetachedServer {
     /// Leaves this server running.
     #[must_use]
-    pub fn new(name: &str, address: impl Into<String>, running: Running) -> Self {
+    pub fn new(name: &str, address: impl Into<String>, running: ChildProcess) -> Self {
         Self {
             name: name.to_owned(),
             address: address.into(),
@@ -111,7 +111,12 @@ pub async fn listens(address: SocketAddr) -> Result<()> {
 ///
 /// # Errors
 /// Not in time, or it has ended: with its last output.
-pub async fn serving<F>(what: &str, server: &mut Running, limit: Duration, mut ask: F) -> Result<()>
+pub async fn serving<F>(
+    what: &str,
+    server: &mut ChildProcess,
+    limit: Duration,
+    mut ask: F,
+) -> Result<()>
 where
     F: AsyncFnMut() -> Result<()>,
 {

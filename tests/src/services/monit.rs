@@ -1,11 +1,11 @@
 //! monit, watching what its files say, and the file for it that is shipped.
 
-use super::Kept;
+use super::DetachedServer;
 use super::debian::{Tool, tool};
 use crate::hosts::Host;
 use crate::ports;
 use crate::program::{find_doyen, root};
-use crate::running::{Running, run};
+use crate::running::{ChildProcess, run};
 use anyhow::{Result, ensure};
 use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -27,7 +27,7 @@ pub struct Monit {
     host: Host,
     tool: Tool,
     file: PathBuf,
-    running: Option<Running>,
+    running: Option<ChildProcess>,
 }
 
 impl Monit {
@@ -60,9 +60,9 @@ impl Monit {
         };
         let mut command = monit.command();
         command.arg("-I").process_group(0);
-        let mut running = Running::start(command, folder, "monit")?;
+        let mut running = ChildProcess::start(command, folder, "monit")?;
         super::serving("monit", &mut running, UP_WITHIN, async || {
-            monit.tell(&["summary"]).map(drop)
+            monit.run_command(&["summary"]).map(drop)
         })
         .await?;
         monit.running = Some(running);
@@ -80,22 +80,22 @@ impl Monit {
     ///
     /// # Errors
     /// It refuses.
-    pub fn tell(&self, words: &[&str]) -> Result<String> {
+    pub fn run_command(&self, words: &[&str]) -> Result<String> {
         run(self.command().args(words))
     }
 
     /// Its pid.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.running.as_ref().map(Running::pid)
+        self.running.as_ref().map(ChildProcess::pid)
     }
 
     /// Leaves it running.
     #[must_use]
-    pub fn keep(self) -> Vec<Kept> {
+    pub fn keep(self) -> Vec<DetachedServer> {
         let running = self.running.into_iter();
         running
-            .map(|running| Kept::new("monit", self.address.to_string(), running))
+            .map(|running| DetachedServer::new("monit", self.address.to_string(), running))
             .collect()
     }
 }

@@ -5,7 +5,7 @@ use super::debian::tool;
 use crate::fixtures::SOON;
 use crate::ports;
 use crate::program::root;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use anyhow::{Result, bail};
 use std::fs;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ pub type Route<'a> = (SocketAddr, &'a [SocketAddr]);
 /// The proxy, which ends when this is dropped.
 #[derive(Debug)]
 pub struct Nginx {
-    _running: Running,
+    _running: ChildProcess,
 }
 
 impl Nginx {
@@ -75,7 +75,7 @@ impl Nginx {
         command
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
             .arg(&folder);
-        let mut running = Running::start(command, &folder, "nginx")?;
+        let mut running = ChildProcess::start(command, &folder, "nginx")?;
         super::serving("nginx", &mut running, SOON, async || {
             super::listens(http.0).await.and(super::listens(ui.0).await)
         })

@@ -2,7 +2,7 @@
 
 use super::debian::{Tool, tool, tool_below};
 use crate::certificates::Authority;
-use crate::running::{Running, run, tail};
+use crate::running::{ChildProcess, run, tail};
 use crate::{ports, wait};
 use anyhow::{Result, anyhow, bail};
 use std::fs;
@@ -23,7 +23,7 @@ pub struct Postgres {
     initdb: Tool,
     /// Where it listens.
     pub port: u16,
-    running: Option<Running>,
+    running: Option<ChildProcess>,
     folder: TempDir,
 }
 
@@ -35,7 +35,9 @@ pub struct Postgres {
 pub fn initdb(say: &mut dyn FnMut(&str)) -> Result<Tool> {
     let find = |root: &Path| {
         let versions = fs::read_dir(root.join("usr/lib/postgresql")).ok()?;
-        let programs = versions.flatten().map(|one| one.path().join("bin/initdb"));
+        let programs = versions
+            .flatten()
+            .map(|version| version.path().join("bin/initdb"));
         programs.filter(|program| program.is_file()).max()
     };
     let initdb = tool_below("postgresql", "initdb", &find, say)?;
@@ -87,7 +89,7 @@ impl Postgres {
 
     /// Runs the command that creates the data, then starts the server.
     async fn create(&mut self, command: Command) -> Result<()> {
-        let mut running = Running::start(command, self.folder.path(), "create")?;
+        let mut running = ChildProcess::start(command, self.folder.path(), "create")?;
         let ended = running.wait(UP_WITHIN).await?;
         if !ended.success() {
             let words = tail(&running.stderr(), 10);
@@ -170,7 +172,7 @@ impl Postgres {
     ///
     /// # Errors
     /// It cannot be installed, or does not come up.
-    pub async fn pgbouncer(&self, mode: &str) -> Result<(Running, u16)> {
+    pub async fn pgbouncer(&self, mode: &str) -> Result<(ChildProcess, u16)> {
         self.pgbouncer_with(mode, "").await
     }
 
@@ -178,7 +180,7 @@ impl Postgres {
     ///
     /// # Errors
     /// It cannot be installed, or does not come up.
-    pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Result<(Running, u16)> {
+    pub async fn pgbouncer_with(&self, mode: &str, lines: &str) -> Result<(ChildProcess, u16)> {
         let pgbouncer = tool("pgbouncer", "pgbouncer", &mut |_| ())?;
         let port = ports::free(1)?[0];
         let folder = self.folder.path();
@@ -195,7 +197,7 @@ impl Postgres {
         // It changes the user itself: an unpacked program may lie where only root can reach it.
         command.args(is_root().then_some("--user=nobody"));
         command.arg(&name).current_dir(folder);
-        let mut running = Running::start(command, folder, &name)?;
+        let mut running = ChildProcess::start(command, folder, &name)?;
         let listens = async || super::listens(([127, 0, 0, 1], port).into()).await;
         super::serving("PgBouncer", &mut running, UP_WITHIN, listens).await?;
         Ok((running, port))
@@ -214,7 +216,7 @@ impl Postgres {
     pub async fn restart(&mut self) -> Result<()> {
         wait::until("PostgreSQL takes connections", UP_WITHIN, async || {
             // After a kill the data are in use until the last child has ended.
-            let running = self.running.as_mut().map(Running::ended);
+            let running = self.running.as_mut().map(ChildProcess::ended);
             if !matches!(running, Some(Ok(None))) {
                 self.running = Some(self.launch()?);
             }
@@ -310,7 +312,7 @@ impl Postgres {
     pub fn log(&self) -> String {
         self.running
             .as_ref()
-            .map(Running::stderr)
+            .map(ChildProcess::stderr)
             .unwrap_or_default()
     }
 
@@ -319,12 +321,12 @@ impl Postgres {
         self.running = None;
     }
 
-    fn launch(&self) -> Result<Running> {
+    fn launch(&self) -> Result<ChildProcess> {
         let mut command = self.command("postgres");
         let port = self.port.to_string();
         command.arg("-D").arg(self.data());
         command.args(["-h", "127.0.0.1", "-k", "", "-p", &port]);
-        Running::start(command, self.folder.path(), "server")
+        ChildProcess::start(command, self.folder.path(), "server")
     }
 
     /// The folder of its data.

@@ -1,11 +1,11 @@
 //! Spark standalone: masters and workers, out of the PySpark of a Python environment.
 
-use super::Kept;
+use super::DetachedServer;
 use crate::api::Api;
 use crate::hosts::Host;
 use crate::http::{Call, Client};
 use crate::ports;
-use crate::running::{Running, run};
+use crate::running::{ChildProcess, run};
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -45,14 +45,14 @@ pub struct Master {
     /// Where it listens.
     pub ports: Ports,
     /// Its JVM.
-    pub process: Running,
+    pub process: ChildProcess,
 }
 
 /// A worker, which ends when this is dropped; its drivers and executors follow it.
 #[derive(Debug)]
 pub struct Worker {
     /// Its JVM.
-    pub process: Running,
+    pub process: ChildProcess,
 }
 
 impl Standalone {
@@ -93,11 +93,11 @@ impl Standalone {
 
     /// Leaves both running.
     #[must_use]
-    pub fn keep(self) -> Vec<Kept> {
+    pub fn keep(self) -> Vec<DetachedServer> {
         let pages = format!("http://{}:{}", self.master.address, self.master.ports.ui);
         vec![
-            Kept::new("spark master", self.address, self.master.process),
-            Kept::new("spark worker", pages, self.worker.process),
+            DetachedServer::new("spark master", self.address, self.master.process),
+            DetachedServer::new("spark worker", pages, self.worker.process),
         ]
     }
 }
@@ -162,7 +162,7 @@ impl Master {
         let mut command = daemon(python, (host, address), folder, "master.Master", &options)?;
         command.args(["--port", &ports.rpc.to_string()]);
         command.args(["--webui-port", &ports.ui.to_string()]);
-        let mut process = Running::start(command, folder, &format!("master-{address}"))?;
+        let mut process = ChildProcess::start(command, folder, &format!("master-{address}"))?;
         let page = Api::new(Client::new((address, ports.ui).into()));
         super::serving("Spark's master", &mut process, UP_WITHIN, async || {
             look(&page, |state| {
@@ -251,7 +251,7 @@ impl Worker {
         ]);
         command.envs(variables.iter().cloned());
         command.arg("--work-dir").arg(folder.join("work")).arg(url);
-        let mut process = Running::start(command, folder, &format!("worker-{address}"))?;
+        let mut process = ChildProcess::start(command, folder, &format!("worker-{address}"))?;
         let page = Api::new(Client::new((address, port).into()));
         super::serving("Spark's worker", &mut process, UP_WITHIN, async || {
             look(&page, |state| {

@@ -1,10 +1,10 @@
 //! YARN: a ResourceManager and one NodeManager on loopback, without HDFS.
 
-use super::hadoop::{LOG4J, listed, site};
-use super::{Kept, jars};
+use super::hadoop::{LOG4J, parse_jars, site};
+use super::{DetachedServer, jars};
 use crate::api::Api;
 use crate::http::{Call, Client};
-use crate::running::Running;
+use crate::running::ChildProcess;
 use crate::{leftovers, ports};
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
@@ -44,7 +44,7 @@ pub struct Options {
 pub struct Yarn {
     folder: PathBuf,
     /// Name, web address and process of each.
-    servers: Vec<(&'static str, SocketAddr, Running)>,
+    servers: Vec<(&'static str, SocketAddr, ChildProcess)>,
     api: Api,
 }
 
@@ -69,7 +69,7 @@ impl Yarn {
     ) -> Result<Self> {
         let java_home = java_home()?;
         let mut class_path = vec![folder.join("conf")];
-        class_path.extend(jars::fetch(&listed(JARS), say)?);
+        class_path.extend(jars::fetch(&parse_jars(JARS), say)?);
         let class_path = std::env::join_paths(class_path)?;
         let [manager, node] = configure(folder, &options.properties)?;
         let mut yarn = Self {
@@ -99,7 +99,7 @@ impl Yarn {
                 // Containers inherit it.
                 .env("JAVA_HOME", &java_home)
                 .process_group(0);
-            let mut running = Running::start(command, folder, name)?;
+            let mut running = ChildProcess::start(command, folder, name)?;
             super::serving(class, &mut running, UP_WITHIN, async || {
                 let metrics = yarn.metrics().await?;
                 ensure!(metrics["activeNodes"] == nodes, "{metrics}");
@@ -158,8 +158,10 @@ impl Yarn {
 
     /// Leaves both running.
     #[must_use]
-    pub fn keep(mut self) -> Vec<Kept> {
-        let keep = |(name, address, running)| Kept::new(name, format!("http://{address}"), running);
+    pub fn keep(mut self) -> Vec<DetachedServer> {
+        let keep = |(name, address, running)| {
+            DetachedServer::new(name, format!("http://{address}"), running)
+        };
         self.servers.drain(..).map(keep).collect()
     }
 }

@@ -2,13 +2,13 @@
 
 pub mod secured;
 
-use super::Kept;
+use super::DetachedServer;
 use super::jars::{self, Jar};
 use crate::hosts::Host;
 use crate::ports;
-use crate::running::{Fault, Running, tail};
+use crate::running::{ChildProcess, Fault, tail};
 use anyhow::{Context, Result};
-use secured::{NETTY, Secured};
+use secured::{NETTY, TlsEndpoint};
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
@@ -102,9 +102,9 @@ pub struct Server {
     /// The port of clients.
     pub port: u16,
     /// How it is reached with TLS, if it is.
-    pub secured: Option<Secured>,
+    pub secured: Option<TlsEndpoint>,
     folder: PathBuf,
-    running: Option<Running>,
+    running: Option<ChildProcess>,
 }
 
 impl Server {
@@ -218,7 +218,7 @@ impl ZooKeeper {
             // Its own process group, so that Ctrl-C in a terminal does not reach a server that was
             // left running.
             .process_group(0);
-        server.running = Some(Running::start(command, &server.folder, "server")?);
+        server.running = Some(ChildProcess::start(command, &server.folder, "server")?);
         Ok(())
     }
 
@@ -302,12 +302,12 @@ impl ZooKeeper {
 
     /// Leaves the servers running when this is dropped.
     #[must_use]
-    pub fn keep(mut self) -> Vec<Kept> {
+    pub fn keep(mut self) -> Vec<DetachedServer> {
         let servers = self.servers.iter_mut();
         let kept = servers.filter_map(|server| {
             let running = server.running.take()?;
             let address = server.address().to_string();
-            Some(Kept::new("zookeeper", address, running))
+            Some(DetachedServer::new("zookeeper", address, running))
         });
         kept.collect()
     }

@@ -28,32 +28,32 @@ const LATE: Delay = Delay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// SIGKILL of a server.
-    Kill(Who),
+    Kill(Victim),
     /// SIGTERM of a server, which is started again after it has exited.
-    Terminate(Who),
+    Terminate(Victim),
     /// SIGKILL of the drivers on a server's host.
-    KillDriver(Who),
+    KillDriver(Victim),
     /// SIGSTOP of the drivers on a server's host, and a reset of their connections to other hosts.
     /// Their jobs run on.
-    PauseDriver(Who),
+    PauseDriver(Victim),
     /// The power of a server's host fails.
-    PowerOff(Who),
+    PowerOff(Victim),
     /// SIGSTOP of a server.
-    Stop(Who),
+    Stop(Victim),
     /// A server reaches nobody, the store included.
-    Alone(Who),
+    Alone(Victim),
     /// It does not reach the store.
-    NoStore(Who),
+    NoStore(Victim),
     /// Nothing goes between it and another server.
-    Apart(Who),
+    Apart(Victim),
     /// Its packets to another server are dropped; the other direction works.
-    Mute(Who),
+    Mute(Victim),
     /// The firewall of another server refuses it.
-    Refused(Who),
+    Refused(Victim),
     /// This percentage of the packets from and to it is lost.
-    Lossy(Who, u8),
+    Lossy(Victim, u8),
     /// Packets from and to it are late, and overtake each other.
-    Late(Who),
+    Late(Victim),
     /// SIGKILL of a ZooKeeper server.
     ZooKeeper(usize),
     /// SIGKILL of the NameNode.
@@ -68,7 +68,7 @@ pub enum Fault {
 
 /// The server that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum Victim {
     /// The singleton holder at that time.
     Holder,
     /// This one.
@@ -81,7 +81,7 @@ pub enum Who {
 
 /// A past fault, from its beginning until all servers were Up again.
 #[derive(Clone, Debug)]
-pub struct Past {
+pub struct FaultRecord {
     /// A description: the fault, its duration, and the servers that exited.
     pub what: String,
     /// When it broke.
@@ -95,7 +95,7 @@ pub struct Past {
 }
 
 impl Fault {
-    fn who(self) -> Option<Who> {
+    fn who(self) -> Option<Victim> {
         match self {
             Self::Kill(who)
             | Self::Terminate(who)
@@ -122,14 +122,14 @@ impl Site {
     ///
     /// # Errors
     /// Not all come back in time.
-    pub async fn suffer(&mut self, fault: Fault, lasts: Duration) -> Result<Past> {
+    pub async fn suffer(&mut self, fault: Fault, lasts: Duration) -> Result<FaultRecord> {
         let servers = 0..self.cluster.len();
         let has_any = |drivers: &[u32]| !drivers.is_empty();
         let host = match fault.who() {
-            Some(Who::Server(index)) => index,
-            Some(Who::Holder) => self.cluster.holder().await?,
-            Some(Who::WithoutDriver) => self.host_among(servers, <[u32]>::is_empty)?,
-            Some(Who::WithDriver) => self.host_among(servers, has_any)?,
+            Some(Victim::Server(index)) => index,
+            Some(Victim::Holder) => self.cluster.holder().await?,
+            Some(Victim::WithoutDriver) => self.host_among(servers, <[u32]>::is_empty)?,
+            Some(Victim::WithDriver) => self.host_among(servers, has_any)?,
             None if fault == Fault::PowerOffWorker => {
                 self.host_among(servers.end..self.network.hosts().len(), has_any)?
             }
@@ -172,7 +172,7 @@ impl Site {
                 "; server {index} ended with {code} and was started again"
             ));
         }
-        Ok(Past {
+        Ok(FaultRecord {
             what,
             from,
             over,
@@ -324,7 +324,7 @@ fn doubles(events: impl Iterator<Item = Event>) -> Vec<String> {
         .collect()
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Victim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Holder => f.write_str("the holder"),
@@ -347,10 +347,10 @@ impl fmt::Display for Fault {
             Self::Alone(who) => write!(f, "{who} cut off from everything"),
             Self::NoStore(who) => write!(f, "{who} cut off from the store"),
             Self::Apart(who) => write!(f, "{who} and another cut apart"),
-            Self::Mute(who) => write!(f, "{who} not heard by another"),
+            Self::Mute(who) => write!(f, "{who} unreachable from another"),
             Self::Refused(who) => write!(f, "{who} refused by another's firewall"),
             Self::Lossy(who, percent) => write!(f, "{who} loses {percent} % of its packets"),
-            Self::Late(who) => write!(f, "{who} far away: its packets are late"),
+            Self::Late(who) => write!(f, "{who} distant: its packets are late"),
             Self::ZooKeeper(index) => write!(f, "ZooKeeper server {index} killed"),
             Self::NameNode => write!(f, "the NameNode killed"),
             Self::Infrastructure(fault) => f.write_str(fault.name()),

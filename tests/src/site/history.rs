@@ -50,26 +50,28 @@ pub(super) fn intruders(data: &Path) -> Result<Vec<String>> {
 }
 
 fn judge(transactions: &[Vec<Write>]) -> Vec<String> {
-    let mut office: Option<SingletonRecord> = None;
+    let mut singleton: Option<SingletonRecord> = None;
     let mut wrong = Vec::new();
     for writes in transactions {
         for Write { path, data } in writes {
             let Some((by, record)) = record(data) else {
                 continue;
             };
-            let holder = office.as_ref().map(|office| &office.holder);
+            let holder = singleton.as_ref().map(|singleton| &singleton.holder);
             let holds = holder.is_some_and(|holder| holder.to_string() == by);
             if path.contains("/context/=") && !holds {
-                wrong.push(format!("{by} wrote {path}, and {holder:?} held the office"));
+                wrong.push(format!(
+                    "{by} wrote {path}, and {holder:?} held the singleton"
+                ));
             }
             if path.ends_with("/=singleton")
                 && let Ok(next) = serde_json::from_str::<SingletonRecord>(record)
             {
-                let last = office.as_ref().map(|office| office.epoch);
+                let last = singleton.as_ref().map(|singleton| singleton.epoch);
                 if last.is_some_and(|last| next.epoch <= last) {
                     wrong.push(format!("{by} took epoch {:?} after {last:?}", next.epoch));
                 }
-                office = Some(next);
+                singleton = Some(next);
             }
         }
     }
@@ -160,7 +162,7 @@ mod tests {
         }
     }
 
-    fn office(epoch: u64, holder: &str) -> Write {
+    fn take_over(epoch: u64, holder: &str) -> Write {
         let (address, incarnation) = holder.split_once('#').unwrap();
         let holds = serde_json::json!({"address": address, "incarnation": incarnation});
         let text = serde_json::json!({"epoch": epoch, "holder": holds});
@@ -173,15 +175,18 @@ mod tests {
         let b = "a:1#000000000000000b";
         let context = |by| write("context/=1", by, "{}");
         let good = [
-            vec![office(1, a)],
+            vec![take_over(1, a)],
             vec![context(a)],
-            vec![office(2, b)],
+            vec![take_over(2, b)],
             vec![context(b)],
         ];
         assert_eq!(judge(&good), [""; 0]);
         for (bad, part) in [
-            ([vec![office(1, a)], vec![context(b)]], "held the office"),
-            ([vec![office(2, a)], vec![office(2, b)]], "took epoch"),
+            (
+                [vec![take_over(1, a)], vec![context(b)]],
+                "held the singleton",
+            ),
+            ([vec![take_over(2, a)], vec![take_over(2, b)]], "took epoch"),
         ] {
             let found = judge(&bad);
             assert_eq!(found.len(), 1, "{found:?}");

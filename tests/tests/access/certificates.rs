@@ -1,6 +1,6 @@
 //! Client certificates as logins.
 
-use doyen_tests::certificates::{Authority, Issued};
+use doyen_tests::certificates::{Authority, CertificateFiles};
 use doyen_tests::fixtures::{Fixture, TokenFile};
 use reqwest::{Certificate, Client, Identity};
 use std::fs;
@@ -19,7 +19,7 @@ async fn common_name_logs_in() {
     );
     let builder = Fixture::servers(1).trusting(authority.ca_file());
     let server = builder.settings(settings).start_first().await;
-    let status = async |issued: &Issued, token: Option<&str>| {
+    let status = async |issued: &CertificateFiles, token: Option<&str>| {
         let pem = [&issued.certificate_file, &issued.key_file].map(|file| fs::read(file).unwrap());
         let client = Client::builder()
             .tls_certs_only(Certificate::from_pem(

@@ -171,7 +171,7 @@ async fn role_quota_is_exact_across_servers() {
         .as_array()
         .unwrap()
         .iter()
-        .map(|one| &one["name"])
+        .map(|quota| &quota["name"])
         .collect();
     assert_eq!(
         json!(names),

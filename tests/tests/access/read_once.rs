@@ -4,7 +4,7 @@ use super::support::{shiro_settings, start_server, status, wait_for_status};
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{Fixture, SOON, TokenFile, drivers};
 use doyen_tests::program::find_doyen;
-use doyen_tests::running::{Running, run};
+use doyen_tests::running::{ChildProcess, run};
 use doyen_tests::{needs, procfs, wait};
 use serde_json::json;
 use std::fs::{self, Permissions};
@@ -21,15 +21,15 @@ fn site(extra: String) -> Fixture {
 }
 
 /// Runs a script of bash with the program as `$0` and the site's file as `$1`.
-fn shell(site: &Fixture, script: &str) -> Running {
+fn shell(site: &Fixture, script: &str) -> ChildProcess {
     let mut command = Command::new("bash");
     command.args(["-c", script]).arg(find_doyen());
     command.arg(&site.server(0).config);
     command.current_dir(site.path());
-    Running::start(command, site.path(), "shell").unwrap()
+    ChildProcess::start(command, site.path(), "shell").unwrap()
 }
 
-async fn started(site: &Fixture, script: &str) -> Running {
+async fn started(site: &Fixture, script: &str) -> ChildProcess {
     let mut running = shell(site, script);
     let api = site.stranger();
     let ready = wait::until("the server is ready", SOON, async || {

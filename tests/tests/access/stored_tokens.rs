@@ -2,7 +2,7 @@
 
 use super::support::{assert_nowhere, start_server, status, wait_for_status};
 use doyen_tests::api::Api;
-use doyen_tests::cli::{Ended, Run};
+use doyen_tests::cli::{Outcome, Run};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile, executable};
 use doyen_tests::http::Call;
@@ -59,19 +59,19 @@ fn servers(count: usize, settings: &str) -> Builder {
     builder.settings(settings)
 }
 
-fn run(cluster: &Cluster, server: usize, token: &str, command: &str) -> Ended {
+fn run(cluster: &Cluster, server: usize, token: &str, command: &str) -> Outcome {
     let mut doyen = cli::doyen(command);
     doyen.current_dir(cluster.path()).env("DOYEN_TOKEN", token);
     doyen.env("DOYEN_URL", cluster.url(server)).run()
 }
 
 #[track_caller]
-fn ok(ended: &Ended) -> String {
+fn ok(ended: &Outcome) -> String {
     ended.ok().trim().to_owned()
 }
 
 #[track_caller]
-fn assert_fails(ended: &Ended, expected: &str) {
+fn assert_fails(ended: &Outcome, expected: &str) {
     assert!(
         !ended.is_ok() && ended.stderr.contains(expected),
         "{ended:?}"

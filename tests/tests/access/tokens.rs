@@ -1,13 +1,13 @@
 //! `doyen token` and the token file.
 
 use super::support::{assert_nowhere, start_server, status, wait_for_status};
-use doyen_tests::cli::{self, Ended, Run};
+use doyen_tests::cli::{self, Outcome, Run};
 use doyen_tests::fixtures::TokenFile;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-fn run_token(file: &str, arguments: &[&str]) -> Ended {
+fn run_token(file: &str, arguments: &[&str]) -> Outcome {
     cli::doyen("token")
         .args(arguments)
         .args(["--file", file])

@@ -6,7 +6,7 @@ use doyen_tests::cli::Run;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::drivers;
 use doyen_tests::needs::Need;
-use doyen_tests::running::{Fault, Running, send};
+use doyen_tests::running::{ChildProcess, Fault, send};
 use doyen_tests::{cli, leftovers, procfs, wait, wheel};
 use std::path::PathBuf;
 use tempfile::TempDir;
@@ -43,12 +43,12 @@ impl User {
         std::fs::write(self.folder.path().join(name), text).unwrap();
     }
 
-    pub(super) fn start(&self, arguments: &[&str]) -> Running {
+    pub(super) fn start(&self, arguments: &[&str]) -> ChildProcess {
         let mut command = cli::doyen("run");
         command.env_clear().env("DOYEN_URL", &self.urls);
         command.current_dir(self.folder.path()).args(arguments);
         let output = tempfile::tempdir_in(self.folder.path()).unwrap().keep();
-        Running::start(command, &output, "run").unwrap()
+        ChildProcess::start(command, &output, "run").unwrap()
     }
 
     /// Its exit code, and all that it has written.
@@ -57,7 +57,7 @@ impl User {
     }
 
     /// Returns once the script waits for the file `gate`, with the script's pid.
-    async fn start_gated(&self, gate: &str) -> (Running, u32) {
+    async fn start_gated(&self, gate: &str) -> (ChildProcess, u32) {
         self.write("gated.py", GATED);
         let gate = self.folder.path().join(gate).display().to_string();
         let running = self.start(&["gated.py", &gate]);
@@ -70,7 +70,7 @@ impl User {
     }
 }
 
-async fn number_before(running: &Running, text: &str) -> u32 {
+async fn number_before(running: &ChildProcess, text: &str) -> u32 {
     let number = wait::until(text, SOON, async || {
         let said = running.stdout();
         let before = said.split_once(text).map(|(before, _)| before);
@@ -80,7 +80,7 @@ async fn number_before(running: &Running, text: &str) -> u32 {
     number.await.unwrap()
 }
 
-pub(super) async fn end(mut running: Running) -> (i32, String) {
+pub(super) async fn end(mut running: ChildProcess) -> (i32, String) {
     let status = running.wait(SOON).await.unwrap();
     (status.code().unwrap(), running.stdout() + &running.stderr())
 }

@@ -9,7 +9,7 @@ use doyen_tests::applications::{SOON, upload_jar};
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::needs::Need;
 
-async fn is_told(spark: Need, context: Option<&str>) {
+async fn check_reports(spark: Need, context: Option<&str>) {
     let site = SparkServers::start(&spark.python(), 1, "").await;
     let api = &site.api;
     let folder = tempfile::tempdir().unwrap();
@@ -39,17 +39,17 @@ async fn is_told(spark: Need, context: Option<&str>) {
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reported_in_own_context() {
-    is_told(Need::Spark, None).await;
+    check_reports(Need::Spark, None).await;
 }
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reported_in_shared_context() {
-    is_told(Need::Spark, SHARED).await;
+    check_reports(Need::Spark, SHARED).await;
 }
 
 #[needs(Spark4)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reported_on_spark_4() {
-    is_told(Need::Spark4, None).await;
+    check_reports(Need::Spark4, None).await;
 }

@@ -8,7 +8,7 @@ use doyen_tests::fixtures::{Fixture, create_spark_context, drivers};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
-use doyen_tests::running::{Fault, Running, send, tail};
+use doyen_tests::running::{ChildProcess, Fault, send, tail};
 use doyen_tests::{wait, wheel};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -58,7 +58,7 @@ pub(crate) struct Shell {
     folder: TempDir,
 }
 
-struct Run(Running, PathBuf);
+struct Run(ChildProcess, PathBuf);
 
 impl Shell {
     pub(crate) fn of(cluster: &Cluster, servers: &[usize]) -> Self {
@@ -92,7 +92,7 @@ impl Shell {
             .args(["-c", &format!("exec {line}")]);
         let output = tempfile::tempdir_in(self.folder.path()).unwrap().keep();
         Run(
-            Running::start(command, &output, "run").unwrap(),
+            ChildProcess::start(command, &output, "run").unwrap(),
             output.join("run.out"),
         )
     }

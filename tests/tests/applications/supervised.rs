@@ -5,7 +5,7 @@ use super::command::{User, end};
 use doyen_tests::applications::SOON;
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::needs::Need;
-use doyen_tests::running::{Fault, Running, send};
+use doyen_tests::running::{ChildProcess, Fault, send};
 use doyen_tests::wait;
 use std::path::Path;
 use std::time::Duration;
@@ -34,7 +34,7 @@ print('rows', *sorted(row.value for row in spark.read.text(root + '/out').collec
 ";
 
 /// Adds a line, and waits for the commit of its batch.
-async fn feed(root: &Path, batch: usize, run: &Running) {
+async fn feed(root: &Path, batch: usize, run: &ChildProcess) {
     let line = ["a", "b", "c", "d", "e"][batch];
     std::fs::write(root.join(line), line).unwrap();
     std::fs::rename(root.join(line), root.join("in").join(line)).unwrap();

@@ -4,7 +4,7 @@ use super::support::{self, Answers, assert_answers, populate, until_status};
 use crate::health::assert_named;
 use doyen_support::health::Cause;
 use doyen_tests::api::Api;
-use doyen_tests::cli::Ended;
+use doyen_tests::cli::Outcome;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, drivers, start_zookeeper, stop_clean};
 use doyen_tests::http::Call;
@@ -35,7 +35,7 @@ async fn on_zookeeper(servers: usize) -> (ZooKeeper, Fixture) {
     (store, builder.start().await)
 }
 
-async fn repair(site: &Cluster, flags: &[&str]) -> Ended {
+async fn repair(site: &Cluster, flags: &[&str]) -> Outcome {
     let mut command = site.doyen("repair");
     command.args(flags);
     support::run(command).await

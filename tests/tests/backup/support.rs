@@ -1,7 +1,7 @@
 //! Sites with something in them, and the commands under test.
 
 use doyen_tests::api::{Api, Query, encode, path};
-use doyen_tests::cli::Ended;
+use doyen_tests::cli::Outcome;
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{CONTEXT, Fixture, SOON};
 use doyen_tests::http::Call;
@@ -38,13 +38,13 @@ pub(super) fn empty_site(servers: usize, settings: &str) -> Fixture {
         .prepare()
 }
 
-pub(super) async fn doyen(site: &Cluster, verb: &str, file: &Path, flags: &[&str]) -> Ended {
+pub(super) async fn doyen(site: &Cluster, verb: &str, file: &Path, flags: &[&str]) -> Outcome {
     let mut command = site.doyen(verb);
     command.arg(file).args(flags);
     run(command).await
 }
 
-pub(super) async fn run(command: Command) -> Ended {
+pub(super) async fn run(command: Command) -> Outcome {
     output(command).await.into()
 }
 

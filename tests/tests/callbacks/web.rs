@@ -1,6 +1,6 @@
 //! A web server on loopback that records requests and responds as a test specifies.
 
-use doyen_tests::certificates::Issued;
+use doyen_tests::certificates::CertificateFiles;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::wait;
 use rustls::pki_types::pem::PemObject;
@@ -52,7 +52,7 @@ pub(crate) struct WebServer {
 impl WebServer {
     /// With a certificate it speaks HTTPS.
     pub(crate) async fn start(
-        certificate: Option<&Issued>,
+        certificate: Option<&CertificateFiles>,
         respond: impl Fn(&Request, usize) -> Response + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -105,7 +105,7 @@ impl WebServer {
     }
 }
 
-fn acceptor(issued: &Issued) -> TlsAcceptor {
+fn acceptor(issued: &CertificateFiles) -> TlsAcceptor {
     let chain = CertificateDer::pem_file_iter(&issued.certificate_file).unwrap();
     let key = PrivateKeyDer::from_pem_file(&issued.key_file).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

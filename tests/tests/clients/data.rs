@@ -2,7 +2,7 @@
 
 use super::support::User;
 use doyen_tests::api::encode;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{cluster, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
@@ -99,7 +99,7 @@ async fn interrupted_download_resumes_or_leaves_nothing() {
         let call = format!("Client({arguments}).download_data('{name}', '{file}')");
         command.env("PYTHONPATH", "site").arg("-c");
         command.arg(format!("from doyen_client import Client; {call}"));
-        Started::new(command).end()
+        Background::new(command).end()
     };
     user.run(&format!("data download {name} -o one")).await.ok();
     in_python("", "two").await.ok();

@@ -2,7 +2,7 @@
 
 use super::support::User;
 use doyen_tests::api::Api;
-use doyen_tests::cli::{Ended, Started};
+use doyen_tests::cli::{Background, Outcome};
 use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::{Fixture, SOON, cluster, stop_clean};
 use doyen_tests::needs::Need;
@@ -39,7 +39,7 @@ async fn waiting_and_following_survive_kill_9() {
     user.install_client(&python).await;
     let mut command = user.script(&python, "doyen_client_follow.py");
     command.arg(job);
-    let script = Started::new(command);
+    let script = Background::new(command);
     script.until_it_says("before").await;
     let other = user.path("other");
     let submit_and_follow = user.start(&format!("submit gated {other} --context work --follow"));
@@ -85,9 +85,9 @@ impl Lossy {
     }
 
     /// Runs a client, and cuts its connection once the response to `path` has this text.
-    async fn cut_after(&self, command: Command, path: &str, text: &str) -> Ended {
+    async fn cut_after(&self, command: Command, path: &str, text: &str) -> Outcome {
         self.proxy.set(Way::LosesAnswers);
-        let started = Started::new(command);
+        let started = Background::new(command);
         self.until(path, text).await;
         self.proxy.set(Way::Cut);
         started.end().await

@@ -2,7 +2,7 @@
 
 use super::support::User;
 use crate::access::support::start_with_tokens;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{Fixture, cluster, stop_clean};
 use serde_json::json;
 
@@ -169,10 +169,10 @@ impl TwoUsers {
         site
     }
 
-    fn command(&self, token: &str, line: &str) -> Started {
+    fn command(&self, token: &str, line: &str) -> Background {
         let mut command = self.user.doyen(line, &[]);
         command.env("DOYEN_TOKEN", token);
-        Started::new(command)
+        Background::new(command)
     }
 }
 

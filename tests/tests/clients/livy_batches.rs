@@ -2,7 +2,7 @@
 
 use super::support::User;
 use doyen_tests::api::Api;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::cluster::{Cluster, ThrottledCluster};
 use doyen_tests::fixtures::{Fixture, SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::{Call, Reply};
@@ -331,7 +331,7 @@ async fn airflow_survives_a_killed_server() {
         command.args([client, &format!("http://{address}")]);
         command.args([user.path("jobs/app.py"), user.path(gate)]);
         command.args(more);
-        Started::new(command)
+        Background::new(command)
     };
 
     // Its server dies as soon as Airflow has the id, and the singleton holder while it runs.
@@ -423,7 +423,7 @@ async fn airflow_runs_once_under_overload() {
     command.env("NO_PROXY", "*").env("PYTHONUNBUFFERED", "1");
     command.args(["airflow-retry", &format!("http://{address}"), "app.py"]);
     command.args([&user.path("gate"), "1", "0"]);
-    let airflow = Started::new(command);
+    let airflow = Background::new(command);
     airflow.until_it_says("Generated batch-id is 0").await;
     log_up_to(&api, "0", "line 0 of the output").await;
 

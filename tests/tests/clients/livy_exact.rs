@@ -7,7 +7,7 @@
 use super::livy_sessions::{QUICK, TABLE, data, has, printed, rows};
 use super::support::User;
 use doyen_tests::api::Api;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{SOON, cluster_with, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::livy::{Session, expect};
@@ -183,7 +183,7 @@ async fn sparklyr_processes_a_frame() {
     let mut command = user.script(&rscript, "sparklyr_calls.R");
     command.env("NO_PROXY", "*").arg(cluster.url(0));
     command.arg(jars.join("sparklyr-3.5-2.12.jar"));
-    Started::new(command).end().await.ok();
+    Background::new(command).end().await.ok();
     assert_eq!(list(&cluster.api(0)).await["total"], 0);
     stop_clean(cluster, &[]).await;
 }

@@ -2,7 +2,7 @@
 
 use super::livy_sessions::QUICK;
 use super::support::User;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::Fixture;
 use doyen_tests::needs::Need;
 use doyen_tests::running::run;
@@ -39,7 +39,7 @@ async fn notebook_logs_in_with_ticket() {
         .env("KRB5CCNAME", kerberos.ticket("alice", &keytab).unwrap())
         .arg(format!("http://localhost:{port}"))
         .arg(spark::home(&Need::Spark.python()).unwrap());
-    Started::new(command).end().await.ok();
+    Background::new(command).end().await.ok();
     let line = server.last_audited();
     let fields = ["user", "method", "outcome"].map(|name| &line[name]);
     assert_eq!(fields, ["alice", "DELETE", "ok"], "{line}");

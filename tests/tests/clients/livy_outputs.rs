@@ -2,7 +2,7 @@
 
 use super::livy_sessions::{QUICK, TABLE, data, has, printed, rows};
 use super::support::User;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{Fixture, stop_clean};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::livy::Session;
@@ -174,7 +174,7 @@ async fn request_with_files(user: &User, python: &Path) -> Value {
     );
     let mut tar = user.command(Path::new("tar"));
     tar.args(["--mode=755", "-czf", "env.tar.gz", "bin"]);
-    Started::new(tar).end().await.ok();
+    Background::new(tar).end().await.ok();
     let keyed = |name: &str| format!("keyed://{}", user.path(name));
     let archives = [
         "model.zip#model",

@@ -3,7 +3,7 @@
 use super::livy_outputs;
 use super::support::User;
 use doyen_tests::api::Api;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{SOON, cluster_with, drivers, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::livy::{Session, expect};
@@ -253,7 +253,7 @@ async fn notebook_survives_killed_servers() {
         .env("NO_PROXY", "*")
         .arg(format!("http://{address}"));
     command.arg(spark::home(&Need::Spark.python()).unwrap());
-    let notebook = Started::new(command);
+    let notebook = Background::new(command);
 
     // The proxy gives each server a share of the notebook's requests.
     notebook.until_it_says("between-cells\n").await;
@@ -319,7 +319,7 @@ async fn dbt_builds_a_project() {
     let mut dbt = user.command(&Need::Dbt.python().with_file_name("dbt"));
     dbt.env("DO_NOT_TRACK", "1").env("NO_PROXY", "*");
     dbt.args(["build", "--profiles-dir", ".", "--no-use-colors"]);
-    let ended = Started::new(dbt).end().await;
+    let ended = Background::new(dbt).end().await;
     assert!(ended.ok().contains("PASS=3 WARN=0 ERROR=0"), "{ended:?}");
 
     // The adapter keeps its session for the next run.

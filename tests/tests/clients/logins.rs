@@ -2,7 +2,7 @@
 
 use super::support::User;
 use doyen_tests::certificates::Authority;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{Fixture, TokenFile};
 use doyen_tests::needs::Need;
 use std::path::Path;
@@ -33,7 +33,7 @@ async fn check(user: &User, url: &str, cases: &[Case<'_>]) {
         let run = |mut command: Command| {
             command.env("DOYEN_URL", url).env("DOYEN_CA_FILE", "ca.crt");
             command.envs(variables.iter().copied());
-            Started::new(command).end()
+            Background::new(command).end()
         };
         let ended = run(user.doyen("contexts --json", &[])).await;
         match failure {

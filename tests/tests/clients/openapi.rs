@@ -1,7 +1,7 @@
 //! The OpenAPI document is valid, and a server does what it says.
 
 use super::support::{User, here};
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{SOON, cluster_with, executable};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
@@ -25,7 +25,7 @@ async fn schemathesis(arguments: &str) {
         "--schema=3.1",
         "openapi.json",
     ]);
-    Started::new(validate).end().await.ok();
+    Background::new(validate).end().await.ok();
 
     // The drains come last: a drained server would start no context for the other operations. They
     // have no links for the stateful phase.
@@ -38,7 +38,7 @@ async fn schemathesis(arguments: &str) {
         run.env("CLUSTER_ADDRESS", cluster.server(0).address());
         run.args(filter.split(' ')).arg("/cluster/drains/{server}");
         run.args(arguments.split(' '));
-        let ended = Started::new(run).end().await;
+        let ended = Background::new(run).end().await;
         eprintln!("{}", ended.ok());
     }
     assert!(cluster.logs(10_000).contains("changed the drain"));

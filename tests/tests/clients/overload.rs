@@ -2,7 +2,7 @@
 
 use super::support::User;
 use doyen_tests::browser::Browser;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::{Call, Client};
 use doyen_tests::needs::Need;
@@ -98,7 +98,7 @@ impl Mock {
 }
 
 /// `delete` deletes a binary, which takes no idempotency key, and retries for so many seconds.
-async fn backs_off(delete: impl Fn(&User, u64) -> Started, unavailable: i32) {
+async fn backs_off(delete: impl Fn(&User, u64) -> Background, unavailable: i32) {
     let run = async |refusals, retry_after, retry_for| {
         let mock = Mock::start(refusals, retry_after).await;
         let urls: Vec<_> = mock
@@ -141,7 +141,7 @@ async fn the_python_client_backs_off() {
         python.arg("-c").arg(format!(
             "import doyen_client; doyen_client.Client(retry_for={seconds}).delete_binary('x')"
         ));
-        Started::new(python)
+        Background::new(python)
     };
     backs_off(delete, 1).await;
 }

@@ -1,7 +1,7 @@
 //! Doyen's Python client after `pip install`, and spark-jobserver's.
 
 use super::support::User;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{Fixture, cluster_with, stop_clean};
 use doyen_tests::jvm::JobApi;
 use doyen_tests::needs::Need;
@@ -15,7 +15,7 @@ async fn every_client_call_works() {
     let user = User::new(&[cluster.url(0)]);
     user.install_client(&python).await;
     let script = user.script(&python, "doyen_client_calls.py");
-    Started::new(script).end().await.ok();
+    Background::new(script).end().await.ok();
     stop_clean(cluster, &[]).await;
 }
 
@@ -29,7 +29,7 @@ async fn the_client_runs_an_application() {
     let user = User::new(&[cluster.url(0)]);
     user.install_client(&python).await;
     let script = user.script(&python, "doyen_client_application.py");
-    Started::new(script).end().await.ok();
+    Background::new(script).end().await.ok();
     cluster.stop_all().await.unwrap();
 }
 
@@ -42,6 +42,6 @@ async fn every_sjsclient_call_works() {
     let user = User::new(&[cluster.url(0)]);
     user.prepare().await;
     let script = user.script(&python, "sjsclient_calls.py");
-    Started::new(script).end().await.ok();
+    Background::new(script).end().await.ok();
     stop_clean(cluster, &["work"]).await;
 }

@@ -1,7 +1,7 @@
 //! The first context of a host, with a Spark and a Java that are shell scripts.
 
 use super::support::User;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{Fixture, SOON, drivers, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
@@ -188,7 +188,7 @@ async fn compilation_outlives_its_context() {
 }
 
 /// A server of an earlier release gives these responses. The last one is about a second context.
-async fn stops_at_a_second_start(create: impl Fn(&User) -> Started) {
+async fn stops_at_a_second_start(create: impl Fn(&User) -> Background) {
     let id = |n| format!("018e2b1c-5f00-7000-8000-00000000000{n}");
     let named = |n| format!("context a ({}); ask GET /contexts/<name>", id(n));
     let created = |n| format!("ad-hoc context {}-main is still starting", id(n));
@@ -232,7 +232,7 @@ async fn python_stops_at_second_start() {
             "-c",
             "import doyen_client; doyen_client.Client().create_context('a')",
         ]);
-        Started::new(python)
+        Background::new(python)
     };
     stops_at_a_second_start(create).await;
 }

@@ -1,6 +1,6 @@
 //! Runs clients as their users do.
 
-use doyen_tests::cli::{Ended, Started};
+use doyen_tests::cli::{Background, Outcome};
 use doyen_tests::program::{find_doyen, root};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -59,16 +59,16 @@ impl User {
         command
     }
 
-    pub(super) fn start(&self, line: &str) -> Started {
-        Started::new(self.doyen(line, &[]))
+    pub(super) fn start(&self, line: &str) -> Background {
+        Background::new(self.doyen(line, &[]))
     }
 
-    pub(super) async fn run(&self, line: &str) -> Ended {
+    pub(super) async fn run(&self, line: &str) -> Outcome {
         self.start(line).end().await
     }
 
-    pub(super) async fn run_with(&self, line: &str, more: &[&str]) -> Ended {
-        Started::new(self.doyen(line, more)).end().await
+    pub(super) async fn run_with(&self, line: &str, more: &[&str]) -> Outcome {
+        Background::new(self.doyen(line, more)).end().await
     }
 
     /// Uploads `echo` and `gated`, and creates the context `work`.
@@ -83,7 +83,7 @@ impl User {
         let mut pip = self.command(python);
         pip.args("-m pip install --no-index --no-build-isolation --target site".split(' '));
         pip.arg(root().join("server/clients/python"));
-        Started::new(pip).end().await.ok();
+        Background::new(pip).end().await.ok();
     }
 
     /// One of the Python programs beside this file.

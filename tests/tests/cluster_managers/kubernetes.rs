@@ -245,14 +245,17 @@ async fn restart_waits_for_old_executors() {
     site.report(&old, "Running", json!({"running": {}})).await;
     let processes = doyen_tests::leftovers::of_folder(site.server.path());
     let is_jvm = |command: &str| command.contains("doyen.host.Main");
-    let jvm = processes.iter().find(|one| is_jvm(&one.command)).unwrap();
+    let jvm = processes
+        .iter()
+        .find(|process| is_jvm(&process.command))
+        .unwrap();
     send(jvm.pid, Fault::Kill).unwrap();
 
     site.wait_for_deletion(&old).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     let processes = doyen_tests::leftovers::of_folder(site.server.path());
     assert!(
-        !processes.iter().any(|one| is_jvm(&one.command)),
+        !processes.iter().any(|process| is_jvm(&process.command)),
         "Spark started too early"
     );
     let path = path_of(&old);

@@ -147,7 +147,10 @@ async fn client_mode_restart_kills_old_application() {
     created.await.unwrap();
     let processes = doyen_tests::leftovers::of_folder(site.server.path());
     let is_jvm = |command: &str| command.contains("doyen.host.Main");
-    let jvm = processes.iter().find(|one| is_jvm(&one.command)).unwrap();
+    let jvm = processes
+        .iter()
+        .find(|process| is_jvm(&process.command))
+        .unwrap();
     // Otherwise it may stop Spark gracefully before its keeper kills it, which a lost host cannot
     // do.
     send(jvm.pid, Fault::Stop).unwrap();
@@ -161,7 +164,10 @@ async fn client_mode_restart_kills_old_application() {
         .wait_for_applications("client", &["KILLED", "RUNNING"])
         .await;
     assert!(both[0]["finishedTime"].as_u64() < both[1]["startedTime"].as_u64());
-    assert!(!old.iter().any(|one| doyen_tests::procfs::is_alive(one.pid)));
+    assert!(
+        !old.iter()
+            .any(|process| doyen_tests::procfs::is_alive(process.pid))
+    );
     let config = site.api.get("/contexts/client/config").await.unwrap();
     assert!(
         !config.text().contains("may still run"),

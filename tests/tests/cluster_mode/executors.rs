@@ -47,7 +47,11 @@ fn jvm(site: &OnStandalone) -> u32 {
     let is_jvm = |command: &str| {
         command.contains("doyen.host.Main") || command.contains("worker.DriverWrapper")
     };
-    found.iter().find(|one| is_jvm(&one.command)).unwrap().pid
+    found
+        .iter()
+        .find(|process| is_jvm(&process.command))
+        .unwrap()
+        .pid
 }
 
 /// Pauses the JVM, the driver and its keeper. A server on this host can still kill them, which a
@@ -119,7 +123,7 @@ async fn executors_end_with_their_attempt(python: &Path, mode: &str) {
     assert_eq!(overview["coresused"], 0, "{overview:#}");
     let killed = wait::until("the server kills the paused JVM", SOON, async || {
         let is_gone = !procfs::is_alive(last_jvm);
-        is_gone.then_some(()).ok_or("it lives".to_owned())
+        is_gone.then_some(()).ok_or("it still runs".to_owned())
     });
     killed.await.unwrap();
     site.stop().await;

@@ -9,7 +9,7 @@ use doyen_tests::fixtures::{Builder, Fixture, TokenFile, create_spark_context, s
 use doyen_tests::hosts::Host;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
-use doyen_tests::running::{Fault, Running, send};
+use doyen_tests::running::{ChildProcess, Fault, send};
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::spark::Standalone;
 use doyen_tests::{jvm, leftovers, ports, wait};
@@ -37,7 +37,7 @@ class Job:
 
 /// `client.py` while it runs.
 struct Users {
-    process: Running,
+    process: ChildProcess,
     folder: PathBuf,
 }
 
@@ -66,7 +66,7 @@ impl Users {
 
     fn start(command: Command, folder: &Path) -> Self {
         Self {
-            process: Running::start(command, folder, "client").unwrap(),
+            process: ChildProcess::start(command, folder, "client").unwrap(),
             folder: folder.to_owned(),
         }
     }
@@ -88,11 +88,11 @@ impl Users {
     /// The steps that every test has.
     async fn use_the_context(&mut self, cluster: &Cluster) {
         let file = self.folder.join("port");
-        let tell_port = async {
+        let send_port = async {
             let port = logged_port(cluster, CONTEXT, "Spark Connect listens on").await;
             fs::write(file, port.to_string()).unwrap();
         };
-        self.at("direct", tell_port).await;
+        self.at("direct", send_port).await;
         let run_job = async {
             let api = cluster.api(0);
             let config = json!({});

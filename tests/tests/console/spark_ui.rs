@@ -6,7 +6,7 @@ use doyen_tests::fixtures::{Builder, Fixture, SOON, TokenFile, create_spark_cont
 use doyen_tests::http::{Call, Client};
 use doyen_tests::livy::Session;
 use doyen_tests::needs::Need;
-use doyen_tests::running::Running;
+use doyen_tests::running::ChildProcess;
 use doyen_tests::services::nginx::Nginx;
 use doyen_tests::services::spark;
 use doyen_tests::{ports, wait};
@@ -317,7 +317,7 @@ async fn sandbox_on_spark_4_3() {
     owner_and_guest(&Need::Connect4_3.python()).await;
 }
 
-fn history_server(folder: &Path, events: &Path, port: u16) -> Running {
+fn history_server(folder: &Path, events: &Path, port: u16) -> ChildProcess {
     let home = spark::home(&Need::Spark.python()).unwrap();
     let options = format!(
         "-Dspark.history.fs.logDirectory={} -Dspark.history.ui.port={port} \
@@ -330,7 +330,7 @@ fn history_server(folder: &Path, events: &Path, port: u16) -> Running {
         .env("SPARK_HOME", home)
         .env("SPARK_LOCAL_IP", "127.0.0.1")
         .env("SPARK_HISTORY_OPTS", options);
-    Running::start(command, folder, "history").unwrap()
+    ChildProcess::start(command, folder, "history").unwrap()
 }
 
 /// A batch is listed with its cause, and has a summary and a link after its end.

@@ -8,7 +8,7 @@ use doyen_tests::hosts::Network;
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
-use doyen_tests::running::{Running, run, tail};
+use doyen_tests::running::{ChildProcess, run, tail};
 use doyen_tests::services::debian;
 use std::env;
 use std::ffi::OsStr;
@@ -46,7 +46,7 @@ async fn follow(part: &str, python: Option<&Path>, variables: &[(&str, &OsStr)])
         .env("PATH", path)
         .env("HOME", home.path())
         .env("LAB", home.path());
-    let mut shell = Running::start(shell, home.path(), part).unwrap();
+    let mut shell = ChildProcess::start(shell, home.path(), part).unwrap();
     let ended = shell.wait(LIMIT).await;
     assert!(
         ended.is_ok_and(|status| status.success()),

@@ -5,7 +5,7 @@ use super::{LIMIT, pages};
 use doyen_tests::hosts::Network;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
-use doyen_tests::running::{Running, tail};
+use doyen_tests::running::{ChildProcess, tail};
 use doyen_tests::services::{debian, postgres};
 use doyen_tests::{jvm, wait};
 use std::fs::{self, Permissions};
@@ -19,7 +19,7 @@ const HOSTS: [&str; 6] = ["admin", "db", "a", "b", "c", "d"];
 /// The fields are dropped in this order.
 struct Lab {
     network: Network,
-    hosts: Vec<Running>,
+    hosts: Vec<ChildProcess>,
     folder: TempDir,
 }
 
@@ -44,7 +44,8 @@ impl Lab {
             let name = format!("{name}.example.org");
             let mut command = host.command(Path::new("unshare"));
             command.args(["--mount", "sh", "-c", include_str!("host.sh"), "sh", &name]);
-            let mut running = Running::start(lab.with_variables(command), folder, &name).unwrap();
+            let mut running =
+                ChildProcess::start(lab.with_variables(command), folder, &name).unwrap();
             let is_up = async || {
                 assert!(running.ended().unwrap().is_none(), "{}", running.stderr());
                 folder.join(format!("{name}.pid")).metadata()
@@ -93,7 +94,7 @@ async fn secure_monitor_and_back_up() {
     ]);
     let script = pages(&["script", "site"]);
     shell.args(["bash", "-c", &script]);
-    let mut shell = Running::start(lab.with_variables(shell), folder, "page").unwrap();
+    let mut shell = ChildProcess::start(lab.with_variables(shell), folder, "page").unwrap();
     let ended = shell.wait(LIMIT).await;
     let logs = HOSTS.map(|name| {
         let log = fs::read_to_string(folder.join(format!("{name}.example.org.log")));

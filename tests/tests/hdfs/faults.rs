@@ -28,16 +28,16 @@ async fn single_name_node() {
     let store = store(&servers, "/faults");
     keep(&store, "first").await;
     strangers_are_refused(&servers).await;
-    wrong_ports_are_told(&servers).await;
-    damaged_binaries_are_told_and_old_ones_read(&servers, &store).await;
-    a_quota_is_told(&servers).await;
+    wrong_ports_are_reported(&servers).await;
+    damaged_binaries_are_reported_and_old_ones_read(&servers, &store).await;
+    a_quota_is_reported(&servers).await;
     safe_mode_is_waited_for(&servers, &store).await;
-    a_hung_name_node_is_told(&mut servers, &store).await;
+    a_hung_name_node_is_reported(&mut servers, &store).await;
     answers_lost_at_the_end_leave_nothing_half_done(&servers, &store).await;
     an_upload_outlives_a_restart_of_the_name_node(&mut servers, &store).await;
     a_hung_data_node_is_left_for_another(&mut servers, &store).await;
     a_data_node_may_die_in_mid_write(&mut servers, &store).await;
-    the_last_data_node_may_die_and_a_full_one_is_told(&mut servers, &store).await;
+    the_last_data_node_may_die_and_a_full_one_is_reported(&mut servers, &store).await;
     back(&store, &["first", "waited", "hung", "after"]).await;
 }
 
@@ -90,12 +90,12 @@ async fn strangers_are_refused(servers: &Hdfs) {
     keep(&store(servers, "/missing/as/yet"), "mine").await;
 }
 
-async fn wrong_ports_are_told(servers: &Hdfs) {
+async fn wrong_ports_are_reported(servers: &Hdfs) {
     // A closed port, a server of another protocol, and one that accepts connections and never
     // responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let [refused, silent_port] = [1, silent.local_addr().unwrap().port()];
-    let told = [refused, servers.web_port(0), silent_port].map(|port| async move {
+    let checks = [refused, servers.web_port(0), silent_port].map(|port| async move {
         let mut options = HdfsOptions::new(&format!("hdfs://127.0.0.1:{port}/a"));
         options.call_timeout = CALL;
         options.config_dir = Some(servers.config_dir());
@@ -110,10 +110,10 @@ async fn wrong_ports_are_told(servers: &Hdfs) {
         };
         assert!(why.contains(&address), "{why}");
     });
-    join_all(told).await;
+    join_all(checks).await;
 }
 
-async fn damaged_binaries_are_told_and_old_ones_read(servers: &Hdfs, store: &HdfsBinaries) {
+async fn damaged_binaries_are_reported_and_old_ones_read(servers: &Hdfs, store: &HdfsBinaries) {
     let folder = tempfile::tempdir().unwrap();
     let cache = BinaryCache::open(&folder.path().join("cache"), 1 << 30).unwrap();
     // spark-jobserver writes in place: a crash has left one of its binaries truncated.
@@ -145,7 +145,7 @@ async fn damaged_binaries_are_told_and_old_ones_read(servers: &Hdfs, store: &Hdf
     absent(store, hash).await;
 }
 
-async fn a_quota_is_told(servers: &Hdfs) {
+async fn a_quota_is_reported(servers: &Hdfs) {
     let small = store(servers, "/small");
     keep(&small, "before").await;
     let quota = ["-setSpaceQuota", "1m", "/small"];
@@ -168,7 +168,7 @@ async fn safe_mode_is_waited_for(servers: &Hdfs, store: &HdfsBinaries) {
     keep(store, "waited").await;
 }
 
-async fn a_hung_name_node_is_told(servers: &mut Hdfs, store: &HdfsBinaries) {
+async fn a_hung_name_node_is_reported(servers: &mut Hdfs, store: &HdfsBinaries) {
     let (content_of, is_middle, go_on) = halves(1);
     let fault = async {
         is_middle.await.unwrap();
@@ -181,20 +181,26 @@ async fn a_hung_name_node_is_told(servers: &mut Hdfs, store: &HdfsBinaries) {
         fails(&parts, store.put("x", content("x"))),
         fails(&parts, bytes(store, "first")),
     );
-    let lost = wait::until("HDFS to be told lost", SOON, async || match store.reach() {
-        Reach::Lost(why) => Ok(why),
-        other => Err(format!("{other:?}")),
-    });
+    let lost = wait::until(
+        "HDFS to be reported unreachable",
+        SOON,
+        async || match store.reach() {
+            Reach::Lost(why) => Ok(why),
+            other => Err(format!("{other:?}")),
+        },
+    );
     assert!(lost.await.unwrap().contains("no answer"));
     servers.fault(Node::Name(0), Fault::Continue).unwrap();
     soon(store, "hung").await;
     absent(store, "half").await;
-    let reached = wait::until("HDFS to be told reached", SOON, async || {
-        match store.reach() {
+    let reached = wait::until(
+        "HDFS to be reported reachable",
+        SOON,
+        async || match store.reach() {
             Reach::Reached => Ok(()),
             other => Err(format!("{other:?}")),
-        }
-    });
+        },
+    );
     reached.await.unwrap();
 }
 
@@ -280,7 +286,7 @@ async fn a_data_node_may_die_in_mid_write(servers: &mut Hdfs, store: &HdfsBinari
     keep(store, "after").await;
 }
 
-async fn the_last_data_node_may_die_and_a_full_one_is_told(
+async fn the_last_data_node_may_die_and_a_full_one_is_reported(
     servers: &mut Hdfs,
     store: &HdfsBinaries,
 ) {

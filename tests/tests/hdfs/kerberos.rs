@@ -22,14 +22,14 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const NOT_STOPPED: Duration = Duration::from_secs(25);
 
 /// A realm, an HDFS in it, and two files with keys: of `doyen` and of somebody else.
-struct Secured {
+struct KerberizedHdfs {
     kerberos: Kerberos,
     hdfs: Hdfs,
     ours: PathBuf,
     others: PathBuf,
 }
 
-impl Secured {
+impl KerberizedHdfs {
     async fn start() -> Self {
         let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
         let others = kerberos.keytab("nn/localhost", DAY).unwrap();
@@ -72,7 +72,7 @@ impl Secured {
         run(&mut check).unwrap()
     }
 
-    fn wrong_logins_are_told(&self) {
+    fn wrong_logins_are_reported(&self) {
         let ticket = self.kerberos.ticket("doyen", &self.ours).unwrap();
         let none = Path::new("/no/ticket");
         let nowhere = Path::new("/no/hadoop");
@@ -97,8 +97,8 @@ impl Secured {
 #[needs(Java, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keytab_identifies_servers_and_drivers() {
-    let mut secured = Secured::start().await;
-    secured.wrong_logins_are_told();
+    let mut secured = KerberizedHdfs::start().await;
+    secured.wrong_logins_are_reported();
     let address = secured.hdfs.url().trim_start_matches("hdfs://").parse();
     let proxy = Proxy::start(address.unwrap()).await.unwrap();
     let dir = format!("hdfs://{}/jobserver", proxy.address());
@@ -176,7 +176,7 @@ class RoundTrip(SparkJob):
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spark_job_uses_servers_keytab() {
     let python = Need::Spark.python();
-    let secured = Secured::start().await;
+    let secured = KerberizedHdfs::start().await;
     let seconds = SPARK_SOON.as_secs();
     let cluster = Fixture::servers(1)
         .hdfs(&secured.hdfs)

@@ -32,27 +32,32 @@ async fn with_small_folders() -> Hdfs {
 #[tokio::test]
 async fn more_objects_than_a_folder_holds() {
     let hdfs = with_small_folders().await;
-    let one = store(&hdfs, "/full");
+    let first = store(&hdfs, "/full");
     let other = store(&hdfs, "/full");
     let names: Vec<String> = (10..70).map(|number| format!("object-{number}")).collect();
     for name in &names {
-        keep(&one, name).await;
+        keep(&first, name).await;
     }
     let exists = async |path| hdfs.files(&["-test", "-e", path]).await.unwrap();
     exists("/full/doyen/objects/object-49").await;
     exists("/full/doyen/overflow").await;
 
     // The room that this makes does not lead to a second copy.
-    one.delete("object-10").await.unwrap();
-    keep(&one, "object-69").await;
+    first.delete("object-10").await.unwrap();
+    keep(&first, "object-69").await;
     let mut listed = other.list().await.unwrap();
     listed.sort();
     assert_eq!(listed, names[1..]);
 
     let hour = Duration::from_secs(3_600);
-    assert!(!one.delete_older("object-60", hour).await.unwrap());
-    assert!(one.delete_older("object-61", Duration::ZERO).await.unwrap());
-    one.delete("object-62").await.unwrap();
+    assert!(!first.delete_older("object-60", hour).await.unwrap());
+    assert!(
+        first
+            .delete_older("object-61", Duration::ZERO)
+            .await
+            .unwrap()
+    );
+    first.delete("object-62").await.unwrap();
     kept(&other, &["object-11", "object-60"]).await;
     absent(&other, "object-61").await;
     absent(&other, "object-62").await;

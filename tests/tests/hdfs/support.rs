@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 /// The timeout of a response in these tests.
 pub(crate) const CALL: Duration = Duration::from_secs(3);
 /// The time limit of every failure: a few timeouts, and what a busy machine adds.
-const TOLD_WITHIN: Duration = Duration::from_secs(40);
+const ENDS_WITHIN: Duration = Duration::from_secs(40);
 /// 64 pieces of this make 4 MiB.
 const PIECE: usize = 64 * 1024;
 
@@ -122,7 +122,7 @@ pub(crate) async fn fails<T: Debug>(
     let text = work.await.unwrap_err().to_string();
     let took = begun.elapsed();
     eprintln!("after {took:?}: {text}");
-    assert!(took < TOLD_WITHIN, "{took:?}: {text}");
+    assert!(took < ENDS_WITHIN, "{took:?}: {text}");
     for part in parts {
         assert!(text.contains(part), "no `{part}` in: {text}");
     }
@@ -136,7 +136,7 @@ pub(crate) async fn ends<T>(
     let begun = Instant::now();
     let done = work.await;
     let took = begun.elapsed();
-    assert!(took < TOLD_WITHIN, "{took:?}");
+    assert!(took < ENDS_WITHIN, "{took:?}");
     if let Err(error) = &done {
         let text = error.to_string();
         eprintln!("after {took:?}: {text}");

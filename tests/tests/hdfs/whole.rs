@@ -55,8 +55,8 @@ async fn servers_share_binaries_and_wait() {
         wait::until("the server to say what is missing", SOON, async || {
             let error = starting.ready().await.err();
             let said = error.map(|error| error.to_string()).unwrap_or_default();
-            let is_told = said.contains("binaries are out of reach") && said.contains(&hdfs.url());
-            if is_told { Ok(()) } else { Err(said) }
+            let is_named = said.contains("binaries are out of reach") && said.contains(&hdfs.url());
+            if is_named { Ok(()) } else { Err(said) }
         })
         .await
         .unwrap();
@@ -118,7 +118,7 @@ async fn encryption_zone_is_not_ready() {
     hdfs.create_zone("/jobserver").await.unwrap();
     let mut cluster = Fixture::servers(1).hdfs(&hdfs).prepare();
     cluster.start_server(0).unwrap();
-    let told = wait::until("/readyz names the zone", SOON, async || {
+    let named = wait::until("/readyz names the zone", SOON, async || {
         let error = cluster.api(0).ready().await.err();
         let reason = error.map(|error| error.to_string()).unwrap_or_default();
         reason
@@ -126,6 +126,6 @@ async fn encryption_zone_is_not_ready() {
             .then_some(())
             .ok_or(reason)
     });
-    told.await.unwrap();
+    named.await.unwrap();
     assert_eq!(cluster.stop_all().await.unwrap(), []);
 }

@@ -1,7 +1,7 @@
 //! A site with metadata and binaries in PostgreSQL.
 
 use super::{
-    DONE, ago, assert_problems, counts, get, hex, id, import, iso, listed, old_config, shown,
+    DONE, ago, assert_problems, counts, get, hex, id, import, iso, job_ids, old_config, shown,
     storage_id,
 };
 use doyen_tests::cluster::Cluster;
@@ -75,7 +75,7 @@ async fn fill(client: &tokio_postgres::Client) {
 }
 
 async fn assert_history_arrived(cluster: &Cluster) {
-    assert_eq!(listed(cluster).await, [1, 2].map(id));
+    assert_eq!(job_ids(cluster).await, [1, 2].map(id));
     let job = get(cluster, &format!("/jobs/{}", id(1))).await;
     assert_eq!(
         (&job["startTime"], &job["result"]),

@@ -1,7 +1,7 @@
 //! A site in H2, read through its REST interface. A stand-in gives spark-jobserver's responses.
 
 use super::{
-    ago, assert_problems, assert_stored, counts, get, id, import, iso, jar, listed, old_config,
+    ago, assert_problems, assert_stored, counts, get, id, import, iso, jar, job_ids, old_config,
     shown,
 };
 use doyen_tests::fixtures::{cluster, stop_clean};
@@ -121,7 +121,7 @@ async fn jobs_and_cached_binaries() {
     );
     assert_eq!(report["running_contexts"], json!(["etl"]));
     assert_stored(&cluster, &jar).await;
-    assert_eq!(listed(&cluster).await, [1, 2, 4].map(id));
+    assert_eq!(job_ids(&cluster).await, [1, 2, 4].map(id));
     let job = cluster
         .api(0)
         .get(format!("/jobs/{}", id(1)))

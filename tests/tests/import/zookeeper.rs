@@ -2,7 +2,7 @@
 
 use super::rest;
 use super::{
-    DONE, ago, assert_problems, assert_stored, counts, get, id, import, iso, jar, listed,
+    DONE, ago, assert_problems, assert_stored, counts, get, id, import, iso, jar, job_ids,
     old_config, shown, storage_id,
 };
 use doyen_tests::cluster::Cluster;
@@ -183,7 +183,7 @@ async fn assert_history_arrived(cluster: &Cluster, site: &OldSite) {
         json!({"count": {"binary-type": "Jar", "upload-time": uploaded, "sha256": sha256}});
     assert_eq!(get(cluster, "/binaries").await, binaries);
     assert_stored(cluster, &site.jar).await;
-    assert_eq!(listed(cluster).await, [1, 8, 2, 5].map(id));
+    assert_eq!(job_ids(cluster).await, [1, 8, 2, 5].map(id));
     let job = get(cluster, &format!("/jobs/{}", id(1))).await;
     let expected = json!({
         "jobId": id(1), "startTime": shown(ago(2)), "classPath": "com.acme.Count", "context": "etl",
@@ -230,7 +230,7 @@ async fn check_later_runs_catch_up(cluster: &Cluster, site: &OldSite, old: &str)
         get(cluster, &format!("/jobs/{}", id(3))).await["status"],
         "FINISHED"
     );
-    assert_eq!(listed(cluster).await, [1, 3, 8, 2, 5].map(id));
+    assert_eq!(job_ids(cluster).await, [1, 3, 8, 2, 5].map(id));
 }
 
 /// Doyen's records lie beside spark-jobserver's, as when its configuration is reused.
@@ -251,7 +251,7 @@ async fn second_run_adds_new_records() {
         .await
         .report(3);
     assert_eq!(get(&cluster, "/binaries").await, json!({}));
-    assert!(listed(&cluster).await.is_empty());
+    assert!(job_ids(&cluster).await.is_empty());
 
     let arguments = ["--from", &old, "--json", "--save-contexts", &saved];
     let mut report = import(&cluster, &arguments).await.report(3);

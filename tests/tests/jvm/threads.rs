@@ -57,12 +57,12 @@ async fn all(spark: &Spark) {
 }
 
 /// A job that waits at a gate (see `Gate` in its source).
-struct Gated {
+struct GatedJob {
     id: String,
     folder: tempfile::TempDir,
 }
 
-impl Gated {
+impl GatedJob {
     async fn start(context: &Context, cp: &str, class: &str, on: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let config = json!({"gate": folder.path().join("gate"), "on": on, "change": on});
@@ -93,8 +93,8 @@ impl Gated {
 }
 
 async fn a_kill_waits_for_work_that_may_be_a_neighbours(context: &Context, class: &str, on: &str) {
-    let killed = Gated::start(context, "threads", class, on).await;
-    let neighbour = Gated::start(context, "threads", class, on).await;
+    let killed = GatedJob::start(context, "threads", class, on).await;
+    let neighbour = GatedJob::start(context, "threads", class, on).await;
     let kill = context
         .api
         .call(Call::delete(format!("/jobs/{}", killed.id)));
@@ -123,8 +123,8 @@ async fn a_fatal_error_in_a_parallel_collection_fails_the_job(context: &Context)
 }
 
 async fn a_kill_ends_known_work_beside_a_neighbour(context: &Context, on: &str) {
-    let killed = Gated::start(context, "threads", ACTS, on).await;
-    let neighbour = Gated::start(context, "threads", ACTS, on).await;
+    let killed = GatedJob::start(context, "threads", ACTS, on).await;
+    let neighbour = GatedJob::start(context, "threads", ACTS, on).await;
     assert_eq!(context.kill(&killed.id).await, "rung: cancelled", "{on}");
     killed.reaches("interrupted").await;
     neighbour.finish(context).await;
@@ -134,14 +134,14 @@ async fn a_kill_ends_known_work_beside_a_neighbour(context: &Context, on: &str) 
 async fn a_kill_ends_work_that_no_other_job_can_own(context: &Context) {
     let config = json!({"seconds": 600});
     let neighbour = context.start("examples", "examples.LongJob", config).await;
-    let killed = Gated::start(context, "threads", ACTS, "shared").await;
+    let killed = GatedJob::start(context, "threads", ACTS, "shared").await;
     context.kill(&killed.id).await;
     killed.reaches("interrupted").await;
     context.kill(&neighbour).await;
 }
 
 async fn a_killed_jobs_thread_starts_nothing_in_spark(context: &Context) {
-    let job = Gated::start(context, "threads", "com.logs.jobs.ActsLate", "").await;
+    let job = GatedJob::start(context, "threads", "com.logs.jobs.ActsLate", "").await;
     context.kill(&job.id).await;
     job.open();
     job.reaches("cancelled").await;
@@ -192,7 +192,7 @@ async fn logs_as_usual(context: &Context, after: &str, kept: &str) {
 async fn changes_to_the_logging_end_with_their_job(context: &Context) {
     let class = "com.logs.jobs.ChangesLogging";
     logs_as_usual(context, "no change", "WARN").await;
-    let neighbour = Gated::start(context, "threads", class, "while it runs").await;
+    let neighbour = GatedJob::start(context, "threads", class, "while it runs").await;
     for change in [
         "root level",
         "package level",
@@ -234,7 +234,7 @@ class Job:
 async fn python_jobs_keep_their_tag_and_leave_no_log_level(context: &Context) {
     let uploaded = context.api.upload("untagged", "text/x-python", UNTAGGED);
     uploaded.await.unwrap().expect(&[201]).unwrap();
-    let job = Gated::start(context, "untagged", "untagged.Job", "").await;
+    let job = GatedJob::start(context, "untagged", "untagged.Job", "").await;
     let worker = std::fs::read_to_string(job.file("worker")).unwrap();
     let worker = PathBuf::from("/proc").join(worker).join("exe");
     assert!(worker.exists());

@@ -44,13 +44,13 @@ async fn it_passes_the_conformance_suite() {
 #[tokio::test]
 async fn uploads_are_whole_or_absent() {
     let server = Minio::start().await.unwrap();
-    let one = store(&server, BUCKET);
+    let first = store(&server, BUCKET);
     let other = store(&server, BUCKET);
-    check_a_put_outlives_a_concurrent_sweep(&one, &other).await;
+    check_a_put_outlives_a_concurrent_sweep(&first, &other).await;
 
     let large = || stream::iter([Ok(vec![7; 9 << 20].into())]);
     let broken = stream::iter([Err(BinaryError::Content("broke off".into()))]);
-    let error = one.put("large", large().chain(broken).boxed()).await;
+    let error = first.put("large", large().chain(broken).boxed()).await;
     assert_eq!(error.unwrap_err().to_string(), "broke off");
     assert!(matches!(
         other.get("large").await,
@@ -69,7 +69,7 @@ async fn uploads_are_whole_or_absent() {
     wait::until("the upload is aborted", SOON, aborted)
         .await
         .unwrap();
-    one.put("large", large().boxed()).await.unwrap();
+    first.put("large", large().boxed()).await.unwrap();
     assert!(read(&other, "large").await == vec![7; 9 << 20]);
 
     let error = store(&server, "missing").get("a").await.err().unwrap();
@@ -79,8 +79,8 @@ async fn uploads_are_whole_or_absent() {
     let keys = fs::read_to_string(server.credentials_file()).unwrap();
     fs::write(server.credentials_file(), keys.replace(SECRET, "hunter2")).unwrap();
     let errors = [
-        one.get("a").await.err(),
-        one.put("a", content("x")).await.err(),
+        first.get("a").await.err(),
+        first.put("a", content("x")).await.err(),
     ];
     for error in errors.map(|error| error.unwrap().to_string()) {
         assert!(
@@ -89,7 +89,7 @@ async fn uploads_are_whole_or_absent() {
         );
     }
     fs::write(server.credentials_file(), keys).unwrap();
-    one.put("a", content("x")).await.unwrap();
+    first.put("a", content("x")).await.unwrap();
 }
 
 #[needs(Minio)]

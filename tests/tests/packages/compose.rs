@@ -7,7 +7,7 @@ use doyen_tests::api::Api;
 use doyen_tests::fixtures::SOON;
 use doyen_tests::http::Client;
 use doyen_tests::program::root;
-use doyen_tests::running::{Running, run};
+use doyen_tests::running::{ChildProcess, run};
 use doyen_tests::services::zookeeper::{self, ZooKeeper};
 use doyen_tests::services::{conda, debian};
 use doyen_tests::{ports, wait};
@@ -27,7 +27,12 @@ fn mounted(service: &Value, path: &str) -> String {
 }
 
 /// Runs the proxy's own script, with loopback addresses and the folder for `/site` and `/tmp`.
-fn start_proxy(service: &Value, folder: &Path, own: SocketAddr, servers: &[SocketAddr]) -> Running {
+fn start_proxy(
+    service: &Value,
+    folder: &Path,
+    own: SocketAddr,
+    servers: &[SocketAddr],
+) -> ChildProcess {
     fs::create_dir(folder).unwrap();
     fs::write(
         folder.join("shipped.cfg"),
@@ -46,7 +51,7 @@ fn start_proxy(service: &Value, folder: &Path, own: SocketAddr, servers: &[Socke
     let mut command = Command::new("sh");
     command.args(["-c", &script]).arg(haproxy.program());
     command.envs(haproxy.environment()).current_dir(folder);
-    Running::start(command, folder, "haproxy").unwrap()
+    ChildProcess::start(command, folder, "haproxy").unwrap()
 }
 
 /// Runs a service's health check, with `here` for the address in it.

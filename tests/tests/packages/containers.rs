@@ -4,7 +4,7 @@
 use super::output;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::{CONTEXT, SOON, prepare_process_context};
-use doyen_tests::running::{Fault, Running};
+use doyen_tests::running::{ChildProcess, Fault};
 use doyen_tests::{cli, leftovers, ports, wait};
 use serde_json::{Value, json};
 use std::fs;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 /// Three servers, on 127.0.0.1 to 127.0.0.3.
 pub(super) struct Containers {
-    servers: Vec<Running>,
+    servers: Vec<ChildProcess>,
     pub(super) http: Vec<SocketAddr>,
     cluster_port: u16,
     folder: TempDir,
@@ -73,7 +73,7 @@ impl Containers {
                 command
             };
             assert_all_known(&output(&mut doyen("config check --json")));
-            let server = Running::start(doyen("server"), self.folder.path(), name);
+            let server = ChildProcess::start(doyen("server"), self.folder.path(), name);
             self.servers.push(server.unwrap());
         }
     }
@@ -91,7 +91,7 @@ impl Containers {
             api.cluster().await?.all_up(&members)
         });
         if let Err(error) = formed.await {
-            let logs: Vec<String> = self.servers.iter().map(Running::stderr).collect();
+            let logs: Vec<String> = self.servers.iter().map(ChildProcess::stderr).collect();
             panic!("{error:#}\n{}", logs.concat());
         }
         prepare_process_context(api).await.unwrap();

@@ -21,7 +21,7 @@ use doyen_tests::fixtures::{Builder, Fixture, stop_clean};
 use doyen_tests::jvm;
 use doyen_tests::needs::Need;
 use doyen_tests::program::{find_doyen, root};
-use doyen_tests::running::{Running, run};
+use doyen_tests::running::{ChildProcess, run};
 use doyen_tests::services::{conda, spark};
 use std::fs;
 use std::path::Path;
@@ -73,7 +73,7 @@ async fn run_checks(
     python.arg(format!("--url=http://{}", cluster.server(0).http_address()));
     python.arg("--doyen").arg(find_doyen());
     python.env("PYTHONPATH", root().join("server/clients/python"));
-    let mut script = Running::start(python, folder, "compare").unwrap();
+    let mut script = ChildProcess::start(python, folder, "compare").unwrap();
     let status = script.wait(WITHIN).await;
     let has_passed = status.is_ok_and(|status| status.success());
     assert!(has_passed, "{}\n{}", script.stdout(), script.stderr());

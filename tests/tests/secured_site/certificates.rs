@@ -2,9 +2,9 @@
 
 use super::doyen;
 use crate::doctor::Report;
-use Found::{AtLoad, ByAll, ByBrowsers, ByMembers, WithAuthority};
+use Visibility::{AtLoad, ByAll, ByBrowsers, ByMembers, WithAuthority};
 use doyen_tests::fixtures::{Fixture, SOON, stop_clean};
-use doyen_tests::running::{Running, run};
+use doyen_tests::running::{ChildProcess, run};
 use doyen_tests::{ports, wait};
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 /// Who can see a flaw.
 #[derive(Clone, Copy, PartialEq)]
-enum Found {
+enum Visibility {
     AtLoad,
     ByAll,
     /// Members and clients, but not a check of the HTTP port, whose authority is unknown.
@@ -32,7 +32,7 @@ const FILES: &[(&str, &str)] = &[
     ("weak", "use RSA with 2048"),
 ];
 
-const FLAWS: &[(&str, Found, &str)] = &[
+const FLAWS: &[(&str, Visibility, &str)] = &[
     ("version-1", AtLoad, "is not X.509 version 3"),
     ("expired", AtLoad, "expired on"),
     ("early", AtLoad, "check this host's clock"),
@@ -114,7 +114,7 @@ fn client(folder: &Path, name: &str) -> String {
     }
     let mut command = Command::new("openssl");
     command.args(line.split(' ')).current_dir(folder);
-    let _server = Running::start(command, folder, name).unwrap();
+    let _server = ChildProcess::start(command, folder, name).unwrap();
     doyen(
         folder,
         &format!("jobs --url https://{address} --ca-file ca.crt"),

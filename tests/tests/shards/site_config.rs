@@ -106,12 +106,12 @@ fn file_overrides_the_suite() {
         json!(schedule.settings),
         json!({"held-max": 2, "cleanup-after": "360000s"})
     );
-    let told = [
+    let expected = [
         "replaces the suite's setting stable-after",
         "is simulated as",
     ];
     let line = "doyen-sim replay 5 --config site.conf --suite suite.toml --print";
-    machine.shell(line).expect(0, &told);
+    machine.shell(line).expect(0, &expected);
 }
 
 #[test]
@@ -156,13 +156,13 @@ fn windows_encoding_and_misspelt_key() {
     let machine = Machine::with_config(text);
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     machine.write("-my site.conf", utf16);
-    let told = [
+    let expected = [
         "stable-after = \"30s\"",
         "did you mean doyen.times.hung-after?",
     ];
     for file in ["site.conf", "'-my site.conf'", "/dev/stdin < site.conf"] {
         let line = format!("doyen-sim replay 1 --print --config={file}");
-        machine.shell(&line).expect(0, &told);
+        machine.shell(&line).expect(0, &expected);
     }
 }
 

@@ -9,7 +9,7 @@ use doyen::store::zookeeper::Watched;
 use doyen_core::store::key::Key;
 use doyen_tests::cli;
 use doyen_tests::fixtures::SOON;
-use doyen_tests::running::Running;
+use doyen_tests::running::ChildProcess;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -63,6 +63,6 @@ async fn check_store(reads_large: bool) {
     };
     let mut command = cli::doyen("store --data-dir");
     command.arg(store.folder.path());
-    let _process = Running::start(command, store.folder.path(), "process").unwrap();
+    let _process = ChildProcess::start(command, store.folder.path(), "process").unwrap();
     check("the embedded store", &store).await;
 }

@@ -56,7 +56,7 @@ pub(super) trait Site {
     }
 }
 
-struct Silenced {
+struct SilentClient {
     subject: String,
     cut: Arc<Cut>,
     at: Instant,
@@ -155,7 +155,7 @@ async fn silence<S: Site>(
     messages: usize,
     part: Part,
     round: u8,
-) -> Option<Silenced> {
+) -> Option<SilentClient> {
     let subject = format!("{operation:?}-{messages}-{part:?}-{round}");
     let connect = S::Client::OPERATIONS[0].0;
     let mut gate = Gate::new();
@@ -182,7 +182,7 @@ async fn silence<S: Site>(
         }
     })
     .await?;
-    Some(Silenced {
+    Some(SilentClient {
         subject,
         cut,
         at: Instant::now(),
@@ -190,8 +190,8 @@ async fn silence<S: Site>(
     })
 }
 
-async fn judge<S: Site>(site: &S, client: Silenced) -> [Verdict; 4] {
-    let Silenced {
+async fn judge<S: Site>(site: &S, client: SilentClient) -> [Verdict; 4] {
+    let SilentClient {
         subject, cut, at, ..
     } = &client;
     sleep(PAUSE).await;

@@ -8,7 +8,7 @@ use doyen_tests::api::Api;
 use doyen_tests::fixtures::{Fixture, SOON, drivers};
 use doyen_tests::http::Call;
 use doyen_tests::program::Release;
-use doyen_tests::running::{self, Fault, Running};
+use doyen_tests::running::{self, ChildProcess, Fault};
 use doyen_tests::{livy, procfs, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -60,13 +60,13 @@ impl MockedPool {
         full_pool(&self.api, &BTreeSet::new()).await
     }
 
-    fn begin(&self, script: &str, options: &str) -> Running {
+    fn begin(&self, script: &str, options: &str) -> ChildProcess {
         let folder = tempfile::tempdir_in(self.spark.path()).unwrap().keep();
         let file = folder.join("script.py");
         fs::write(&file, script).unwrap();
         let mut command = self.cluster.doyen_at(0, "run");
         command.args(options.split_whitespace()).arg(file);
-        Running::start(command, &folder, "run").unwrap()
+        ChildProcess::start(command, &folder, "run").unwrap()
     }
 
     /// Checks the exit code and a line of standard error, and returns standard output.

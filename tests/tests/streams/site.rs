@@ -8,7 +8,7 @@ use doyen_tests::api::Api;
 use doyen_tests::fixtures::{Fixture, SOON, create_spark_context, stop_clean};
 use doyen_tests::http::Call;
 use doyen_tests::program::find_doyen;
-use doyen_tests::running::{Fault, Running, run, send};
+use doyen_tests::running::{ChildProcess, Fault, run, send};
 use doyen_tests::{leftovers, ports, wheel};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -152,7 +152,11 @@ async fn start_master(program: PathBuf) -> Stub {
     .await
 }
 
-fn answer_as_master(call: &Call, program: &Path, driver: &mut Option<(Value, Running)>) -> Value {
+fn answer_as_master(
+    call: &Call,
+    program: &Path,
+    driver: &mut Option<(Value, ChildProcess)>,
+) -> Value {
     if call.path.ends_with("/create") {
         let request: Value = serde_json::from_slice(&call.body).unwrap();
         let folder = program.parent().unwrap();
@@ -163,7 +167,7 @@ fn answer_as_master(call: &Call, program: &Path, driver: &mut Option<(Value, Run
         for (name, value) in request["environmentVariables"].as_object().unwrap() {
             jvm.env(name, value.as_str().unwrap());
         }
-        let jvm = Running::start(jvm, folder, "worker").unwrap();
+        let jvm = ChildProcess::start(jvm, folder, "worker").unwrap();
         *driver = Some((request["mainClass"].clone(), jvm));
     }
     let drivers = driver.iter_mut().map(|(class, jvm)| {

@@ -1,8 +1,8 @@
 //! What the store does when servers, sessions and connections fail.
 
 use super::support::{
-    SOON, commit_at_last, create, drain, events_come, record, servers, snapshot, store, told,
-    transaction,
+    SOON, commit_at_last, create, drain, events_come, record, servers, snapshot, store,
+    transaction, wait_for_change,
 };
 use doyen::store::zookeeper::{ZooKeeperOptions, ZooKeeperStore};
 use doyen_core::store::key::Key;
@@ -13,10 +13,10 @@ use doyen_tests::services::proxy::{Proxy, Way};
 use doyen_tests::wait;
 use std::time::{Duration, Instant};
 
-/// A store call's bound, and what a busy machine adds.
+/// The store's timeout, and what a busy machine adds.
 const CALL: Duration = Duration::from_secs(3);
 
-/// A proxy before a server.
+/// A proxy in front of a server.
 async fn proxied(server: u16) -> Proxy {
     Proxy::start(([127, 0, 0, 1], server).into()).await.unwrap()
 }
@@ -65,13 +65,13 @@ async fn events_resume_after_reconnect() {
     let other = super::support::store(&servers.connection_string(), "watch");
     commit_at_last(&store, "warm").await;
     let mut changes = store.watch().await;
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     for round in 0..3 {
         drain(&mut changes).await;
         proxy.set(Way::Cut);
         commit_at_last(&other, &format!("c/1/missed-{round}")).await;
         proxy.set(Way::Open);
-        told(&mut changes, &Change::Everything).await;
+        wait_for_change(&mut changes, &Change::Everything).await;
         drain(&mut changes).await;
         events_come(&mut changes, &other, &format!("c/1/seen-{round}")).await;
     }
@@ -87,7 +87,7 @@ async fn hanging_connection_times_out() {
     let other = super::support::store(&servers.connection_string(), "hang");
     commit_at_last(&store, "warm").await;
     let mut changes = store.watch().await;
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     proxy.set(Way::Hangs);
     let hung = Instant::now();
     // Longer than the crate waits for a reconnect, and many more calls than may be open.
@@ -112,7 +112,7 @@ async fn hanging_connection_times_out() {
     proxy.set(Way::Open);
     let took = commit_at_last(&store, "after").await;
     eprintln!("back {took:?} after the heal");
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     drain(&mut changes).await;
     events_come(&mut changes, &other, "c/2/seen").await;
 }
@@ -127,7 +127,7 @@ async fn long_partition_renews_the_session() {
     commit_at_last(&store, "warm").await;
     let id = store.store_id().await;
     let mut changes = store.watch().await;
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     drain(&mut changes).await;
     proxy.set(Way::Cut);
     // Over the session's time and that of a reconnect: the server has forgotten the session.
@@ -141,14 +141,14 @@ async fn long_partition_renews_the_session() {
         assert!(is_none, "{outcome:?} through a cut");
     }
     proxy.set(Way::Open);
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     drain(&mut changes).await;
     events_come(&mut changes, &other, "c/1/seen").await;
     assert_eq!(store.store_id().await, id);
 }
 
-/// After a cut the store takes a new client before it hears of the session's end. One that was held
-/// up, as by SIGSTOP, hears of it at once.
+/// After a partition the store takes a new client before it learns of the session's end. A paused
+/// one learns of it at once.
 #[needs(Java)]
 #[tokio::test]
 async fn paused_client_renews_its_session() {
@@ -158,21 +158,21 @@ async fn paused_client_renews_its_session() {
     commit_at_last(&store, "warm").await;
     let id = store.store_id().await;
     let mut changes = store.watch().await;
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     drain(&mut changes).await;
     // This is the fault: clients run on the only thread of this test.
     std::thread::sleep(Duration::from_secs(5));
-    // It is said for 50 ms at least, and this thread looks before it goes on with the next client.
-    let heard = wait::until(
-        "the session's end is heard of",
+    // It is reported for at least 50 ms, and this thread looks before it goes on with the next client.
+    let reported = wait::until(
+        "the session's end is reported",
         SOON,
         async || match store.trouble() {
             Some(why) if why.contains("the session expired") => Ok(()),
             other => Err(format!("{other:?}")),
         },
     );
-    heard.await.unwrap();
-    told(&mut changes, &Change::Everything).await;
+    reported.await.unwrap();
+    wait_for_change(&mut changes, &Change::Everything).await;
     drain(&mut changes).await;
     events_come(&mut changes, &other, "c/1/seen").await;
     commit_at_last(&store, "after").await;

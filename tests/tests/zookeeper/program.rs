@@ -14,13 +14,13 @@ fn options(ensemble: &ZooKeeper, servers: usize) -> Builder {
     Fixture::servers(servers).zookeeper(&ensemble.connection_string())
 }
 
-/// How long most of ZooKeeper is away.
+/// How long ZooKeeper has no quorum.
 const OUTAGE: Duration = Duration::from_secs(60);
-/// So long before its end a job is submitted: gateways hold it.
+/// A job is submitted this long before the outage's end, and gateways hold it.
 const HELD_FOR: Duration = Duration::from_secs(20);
-/// All is answered so soon after the quorum is back …
+/// Every request is answered within this time after the quorum is back …
 const BACK_WITHIN: Duration = Duration::from_secs(5);
-/// … and on a machine that is so many times as slow as ours.
+/// … times this factor, for a slow machine.
 const SLOWER: u32 = 3;
 
 /// Whether a read is answered, and from before an outage.
@@ -38,7 +38,7 @@ async fn stays_stale(api: &Api, path: &str, until: Instant) {
     }
 }
 
-/// Waits until a server is said to have no store, as all others, and marks what it reads.
+/// Waits until a server reports that it has no store, and marks its reads as stale.
 async fn is_degraded(api: &Api, path: &str) {
     wait::until("the outage is noticed", SOON, async || {
         let ready = api.get("/readyz").await?;

@@ -1,8 +1,8 @@
 //! What the store promises, on healthy servers, and what it refuses.
 
 use super::support::{
-    SOON, commit_at_last, create, patient, record, refused, servers, snapshot, start, store, told,
-    transaction,
+    SOON, commit_at_last, create, patient, record, refused, servers, snapshot, start, store,
+    transaction, wait_for_change,
 };
 use doyen::store::zookeeper::{Login, Scheme, Watched, ZooKeeperOptions, ZooKeeperStore};
 use doyen_core::store::key::Key;
@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 #[tokio::test]
 async fn passes_the_conformance_suite() {
     let servers = servers(1).await;
-    let one = servers.connection_string();
-    let first = store(&one, "conform");
+    let address = servers.connection_string();
+    let first = store(&address, "conform");
     commit_at_last(&first, "warm").await;
-    check_metadata(|| Arc::new(patient(&one, "conform"))).await;
+    check_metadata(|| Arc::new(patient(&address, "conform"))).await;
 }
 
 #[needs(Java)]
@@ -74,8 +74,8 @@ async fn commit_and_read_latency() {
     }
 }
 
-/// What a store has read before is answered after a barrier alone: never from before a commit that
-/// another process was told of (rule B2).
+/// A repeated read needs only a barrier, and still shows every commit that was acknowledged to
+/// another process (rule B2).
 #[needs(Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_see_every_acknowledged_commit() {
@@ -112,18 +112,18 @@ async fn reads_see_every_acknowledged_commit() {
 #[tokio::test]
 async fn partial_watch_reports_only_its_part() {
     let servers = servers(1).await;
-    let one = servers.connection_string();
-    let writer = patient(&one, "part");
-    let mut options = ZooKeeperOptions::new(&one, "part");
+    let address = servers.connection_string();
+    let writer = patient(&address, "part");
+    let mut options = ZooKeeperOptions::new(&address, "part");
     options.watched = Watched::Part {
         records: vec![Key::new("cluster")],
         folder: Key::new("c/1/job/own"),
     };
     let reader = ZooKeeperStore::open(options).unwrap();
     let mut changes = reader.watch().await;
-    told(&mut changes, &Change::Everything).await;
+    wait_for_change(&mut changes, &Change::Everything).await;
     let of = |key: &str| Change::Record(Key::new(key));
-    for (key, is_told) in [
+    for (key, is_reported) in [
         ("c/1/job/another/j", false),
         ("c/1/job/own/j", true),
         ("c/1/context/another", false),
@@ -132,7 +132,7 @@ async fn partial_watch_reports_only_its_part() {
         assert!(record(&reader, key).await.is_none());
         commit_at_last(&writer, key).await;
         assert!(record(&reader, key).await.is_some(), "{key}");
-        if is_told {
+        if is_reported {
             let next = tokio::time::timeout(SOON, changes.next()).await;
             assert_eq!(next.unwrap(), Some(of(key)));
         }
@@ -176,17 +176,17 @@ async fn pages_show_foreign_changes() {
 #[tokio::test]
 async fn folders_and_chroots_are_isolated() {
     let servers = servers(1).await;
-    let one = servers.connection_string();
-    let a = store(&one, "a");
-    let b = store(&one, "b");
+    let address = servers.connection_string();
+    let a = store(&address, "a");
+    let b = store(&address, "b");
     commit_at_last(&a, "cluster").await;
     assert!(record(&b, "cluster").await.is_none());
     assert_ne!(a.store_id().await, b.store_id().await);
     // The folder `a` as a chroot, with nothing below it.
-    let same = store(&format!("{one}/a"), "/");
+    let same = store(&format!("{address}/a"), "/");
     assert!(record(&same, "cluster").await.is_some());
     assert_eq!(same.store_id().await, a.store_id().await);
-    let missing = store(&format!("{one}/nowhere"), "db");
+    let missing = store(&format!("{address}/nowhere"), "db");
     let reason = refused(&missing, "chroot").await;
     assert!(reason.contains("does not exist"), "{reason}");
 }
@@ -195,12 +195,12 @@ async fn folders_and_chroots_are_isolated() {
 #[tokio::test]
 async fn other_users_are_refused() {
     let servers = servers(1).await;
-    let one = servers.connection_string();
+    let address = servers.connection_string();
     let folder = tempfile::tempdir().unwrap();
     let of = |user: &str| {
         let file = folder.path().join(user);
         std::fs::write(&file, user).unwrap();
-        let mut options = ZooKeeperOptions::new(&one, "closed");
+        let mut options = ZooKeeperOptions::new(&address, "closed");
         options.login = Some(Login::Password {
             scheme: Scheme::Digest,
             file,
@@ -210,7 +210,7 @@ async fn other_users_are_refused() {
     let owner = of("doyen:secret");
     commit_at_last(&owner, "c/1/a").await;
     assert!(record(&of("doyen:secret"), "c/1/a").await.is_some());
-    for stranger in [of("doyen:wrong"), store(&one, "closed")] {
+    for stranger in [of("doyen:wrong"), store(&address, "closed")] {
         let reason = refused(&stranger, "doyen.zookeeper.login-file").await;
         assert!(!reason.contains("secret"), "{reason}");
     }
@@ -263,7 +263,7 @@ async fn transaction_size_limit() {
         panic!("{outcome:?}");
     };
     assert!(reason.contains("bound"), "{reason}");
-    // A name that ZooKeeper refuses is told with the record, and nothing breaks.
+    // A name that ZooKeeper refuses is reported with the record, and nothing breaks.
     let outcome = store.commit(create("2", "a/\u{1}b")).await;
     assert!(
         matches!(outcome, CommitOutcome::NotSent { .. }),
@@ -281,10 +281,10 @@ async fn transaction_size_limit() {
 #[tokio::test]
 async fn foreign_record_has_no_writer() {
     let servers = servers(1).await;
-    let one = servers.connection_string();
-    let store = store(&one, "db");
+    let address = servers.connection_string();
+    let store = store(&address, "db");
     commit_at_last(&store, "c/1/a").await;
-    let raw = zookeeper_client::Client::connect(&one).await.unwrap();
+    let raw = zookeeper_client::Client::connect(&address).await.unwrap();
     let mode = zookeeper_client::CreateMode::Persistent;
     let options = mode.with_acls(zookeeper_client::Acls::anyone_all());
     raw.create("/db/c/1/=alien", b"hello \xFF", &options)

@@ -88,7 +88,7 @@ pub(crate) async fn record(store: &ZooKeeperStore, key: &str) -> Option<Arc<Stor
 }
 
 /// Waits for an event.
-pub(crate) async fn told(changes: &mut Changes, wanted: &Change) {
+pub(crate) async fn wait_for_change(changes: &mut Changes, wanted: &Change) {
     let wait = async {
         while let Some(change) = changes.next().await {
             if change == *wanted {
@@ -97,11 +97,11 @@ pub(crate) async fn told(changes: &mut Changes, wanted: &Change) {
         }
         panic!("the watch ended");
     };
-    let told = tokio::time::timeout(SOON, wait).await;
-    assert!(told.is_ok(), "no {wanted:?} within {SOON:?}");
+    let arrived = tokio::time::timeout(SOON, wait).await;
+    assert!(arrived.is_ok(), "no {wanted:?} within {SOON:?}");
 }
 
-/// Commits by one store until the watch of another tells such a commit by its record: events come.
+/// Commits through one store until the other's watch reports such a commit by its record.
 pub(crate) async fn events_come(changes: &mut Changes, by: &ZooKeeperStore, folder: &str) {
     let start = Instant::now();
     let mut number = 0;
@@ -126,7 +126,7 @@ pub(crate) async fn events_come(changes: &mut Changes, by: &ZooKeeperStore, fold
     panic!("no event of `{folder}` within {SOON:?}, after {number} commits");
 }
 
-/// Waits until no more events come for a moment: those of a change that was told are all there.
+/// Waits until no more events come for a moment: all events of a reported change have then arrived.
 pub(crate) async fn drain(changes: &mut Changes) {
     while tokio::time::timeout(Duration::from_millis(300), changes.next())
         .await
@@ -134,8 +134,8 @@ pub(crate) async fn drain(changes: &mut Changes) {
     {}
 }
 
-/// The reason that a store gives for being away, once it has this word. Each try is of a new record:
-/// one that got through would refuse the next for its own sake.
+/// The reason that a store gives for being unavailable, once it has this word. Each try writes a new
+/// record, since one that succeeded would make the next fail.
 pub(crate) async fn refused(store: &ZooKeeperStore, word: &str) -> String {
     let end = Instant::now() + Duration::from_secs(20);
     let mut last = String::new();

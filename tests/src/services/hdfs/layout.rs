@@ -1,7 +1,7 @@
 //! The files of an HDFS: its configuration, and a name space that was formatted once.
 
 use crate::program;
-use crate::running::Running;
+use crate::running::ChildProcess;
 use crate::services::hadoop::{LOG4J, site};
 use anyhow::{Result, bail};
 use std::fs;
@@ -110,7 +110,7 @@ pub(super) async fn name_space(
             .prefix(".hdfs-")
             .tempdir_in(parent)?;
         let folder = temporary.path().join("name");
-        let mut run = Running::start(format(&folder), temporary.path(), "format")?;
+        let mut run = ChildProcess::start(format(&folder), temporary.path(), "format")?;
         let ended = run.wait(FORMATTED_WITHIN).await?;
         if !ended.success() {
             let words = crate::running::tail(&run.stderr(), 12);

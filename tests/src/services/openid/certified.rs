@@ -2,7 +2,7 @@
 
 use crate::ports;
 use crate::program::target;
-use crate::running::{Running, run};
+use crate::running::{ChildProcess, run};
 use crate::services::{conda, listens, serving};
 use anyhow::Result;
 use std::fs::{self, File};
@@ -48,7 +48,7 @@ pub fn install(say: &mut dyn FnMut(&str)) -> Result<Command> {
 ///
 /// # Errors
 /// It cannot be installed, or does not start.
-pub async fn start(folder: &Path, console: &str) -> Result<(String, Running)> {
+pub async fn start(folder: &Path, console: &str) -> Result<(String, ChildProcess)> {
     let address = SocketAddr::from(([127, 0, 0, 1], ports::free(1)?[0]));
     let mut node = install(&mut |_| ())?;
     node.args([
@@ -57,7 +57,7 @@ pub async fn start(folder: &Path, console: &str) -> Result<(String, Running)> {
         include_str!("provider.mjs"),
     ]);
     node.arg(address.port().to_string()).arg(console);
-    let mut running = Running::start(node, folder, "oidc-provider")?;
+    let mut running = ChildProcess::start(node, folder, "oidc-provider")?;
     let limit = Duration::from_secs(60);
     serving("oidc-provider", &mut running, limit, async || {
         listens(address).await

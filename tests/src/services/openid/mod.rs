@@ -1,5 +1,5 @@
 //! OpenID providers: mocks of five vendors, written from their documentation, and a real one.
-#![allow(clippy::unwrap_used, reason = "a mock tells what broke by panicking")]
+#![allow(clippy::unwrap_used, reason = "a mock reports a failure by panicking")]
 
 pub mod certified;
 mod endpoints;

@@ -55,7 +55,7 @@ pub(super) const NETTY: [Jar; 8] = [
 
 /// How clients reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Secured {
+pub struct TlsEndpoint {
     /// Where it takes TLS.
     pub address: SocketAddr,
     /// Its certificate, which it made for itself; PEM.
@@ -70,7 +70,7 @@ pub(super) fn prepare(
     java: &Path,
     folder: &Path,
     address: SocketAddr,
-) -> Result<(Secured, String)> {
+) -> Result<(TlsEndpoint, String)> {
     let store = folder.join("key.p12");
     let host = format!("san=ip:{},dns:zookeeper.test", address.ip());
     let made = [
@@ -115,7 +115,7 @@ pub(super) fn prepare(
         trusted.display(),
     );
     Ok((
-        Secured {
+        TlsEndpoint {
             address,
             certificate,
             client: (shown, key),

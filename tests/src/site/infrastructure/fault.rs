@@ -2,8 +2,8 @@
 
 use crate::api::Api;
 use crate::hosts::Way;
-use crate::running::{Running, tail};
-use crate::site::{Site, Who};
+use crate::running::{ChildProcess, tail};
+use crate::site::{Site, Victim};
 use crate::wait;
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
@@ -84,11 +84,11 @@ impl InfrastructureFault {
         matches!(self, Self::PowerOffInCommit | Self::Drain)
     }
 
-    pub(in crate::site) const fn who(self) -> Option<Who> {
+    pub(in crate::site) const fn who(self) -> Option<Victim> {
         match self {
-            Self::SilentCommit | Self::PowerOffInCommit => Some(Who::Holder),
-            Self::FullDisk => Some(Who::WithoutDriver),
-            Self::Drain => Some(Who::WithDriver),
+            Self::SilentCommit | Self::PowerOffInCommit => Some(Victim::Holder),
+            Self::FullDisk => Some(Victim::WithoutDriver),
+            Self::Drain => Some(Victim::WithDriver),
             Self::DeadNameServer
             | Self::StoreOutage
             | Self::OutdatedPassword
@@ -212,7 +212,7 @@ impl Site {
         let url = self.api_beside(host).client().url("");
         let mut command = Command::new(&server.program);
         command.args(["drain", &server.address(), flag, "--url", &url]);
-        let mut running = Running::start(command, self.cluster.path(), "drain")?;
+        let mut running = ChildProcess::start(command, self.cluster.path(), "drain")?;
         let status = running.wait(DRAINED_WITHIN).await?;
         if status.success() {
             return Ok(());

@@ -132,7 +132,7 @@ async fn assert_every_route_has_a_row(api: &Api) {
 }
 
 /// `api` may use the data file only through a role.
-async fn assert_a_job_is_told_to_name_the_file(site: &Team, api: &Api) {
+async fn assert_a_job_must_name_the_file(site: &Team, api: &Api) {
     let script = "#!/bin/sh\nexec \"$DOYEN_PROGRAM\" data-file \"$1\"\n";
     api.upload_executable("fails", script).await.unwrap();
     let file = encode(&site.file);
@@ -198,7 +198,7 @@ async fn each_right_holds_everywhere() {
             assert_eq!(read(spilled).await, true, "{user}");
         }
     }
-    assert_a_job_is_told_to_name_the_file(&site, &users[1].1).await;
+    assert_a_job_must_name_the_file(&site, &users[1].1).await;
 
     wrong.extend(check_column(&site, "alice", &site.alice, 0).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -1,7 +1,7 @@
 //! What the command line shows of jobs that have run on Spark.
 
 use super::SqlServers;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::http::Call;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
@@ -20,7 +20,7 @@ async fn shows(site: &SqlServers, line: &str, texts: &[&str]) {
     command.args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])"]);
     command.arg(find_doyen()).args(line.split(' '));
     command.env("COLUMNS", "300");
-    let ended = Started::new(command).end().await;
+    let ended = Background::new(command).end().await;
     let has = |text: &&str| ended.ok().contains(text);
     assert!(
         texts.iter().all(has) && !STORED_FORMS.iter().any(has),

@@ -1,7 +1,7 @@
 //! Results that are larger than the memory of those who handle them, and failures on their way.
 
 use super::SqlServers;
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{Fixture, stop_clean};
 use doyen_tests::hosts::Host;
 use doyen_tests::needs::Need;
@@ -36,7 +36,7 @@ async fn ten_million_rows_small_heap() {
     site.user.install_client(&python).await;
     let mut script = site.user.script(&python, "doyen_client_rows.py");
     script.arg(&id);
-    let read = Started::new(script).end();
+    let read = Background::new(script).end();
     let (read, ()) = tokio::join!(read, tokio::time::sleep(IDLE_TIMEOUT * 2));
     assert_eq!(read.ok(), "reading\n10000000 rows in order");
     let growth = procfs::peak_bytes(server).unwrap().saturating_sub(before);
@@ -77,7 +77,7 @@ async fn rows_outlive_server_and_backup() {
     site.user.install_client(&python).await;
     let mut script = site.user.script(&python, "doyen_client_rows.py");
     script.args([&id, "gate"]);
-    let script = Started::new(script);
+    let script = Background::new(script);
     script.until_it_says("reading").await;
     site.cluster.kill(1).await.unwrap();
     site.user.write("gate", "");

@@ -9,7 +9,7 @@ mod tables;
 
 use super::support::{ECHO, User};
 use doyen_tests::api::{Api, Query};
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::fixtures::{
     Fixture, SOON, cluster, create_spark_context, prepare_process_context, stop_clean,
 };
@@ -158,7 +158,7 @@ async fn check_all(python: PathBuf) -> SqlServers {
     let python = Need::Clients.python();
     site.user.install_client(&python).await;
     let script = site.user.script(&python, "doyen_client_sql.py");
-    Started::new(script).end().await.ok();
+    Background::new(script).end().await.ok();
     site
 }
 

@@ -1,7 +1,7 @@
 //! The variables and settings of a query, and the signals of `doyen sql`.
 
 use super::{SOON, SqlServers, refused};
-use doyen_tests::cli::Started;
+use doyen_tests::cli::Background;
 use doyen_tests::needs::Need;
 use doyen_tests::program::find_doyen;
 use doyen_tests::wait;
@@ -17,7 +17,7 @@ pub(super) async fn variables(site: &SqlServers) {
                current_timezone()";
     let mut command = site.user.doyen(line, &[sql]);
     command.env("DAY", "2");
-    let ended = Started::new(command).end().await;
+    let ended = Background::new(command).end().await;
     assert_eq!(
         ended.json()["rows"],
         json!([["1 x=1 3 4 2 ü$1", "Asia/Tokyo"]])
@@ -82,7 +82,7 @@ pub(super) async fn interrupts(site: &SqlServers) {
         command
             .arg(find_doyen())
             .args(["sql", "--context", "sql", sql]);
-        let started = Started::new(command);
+        let started = Background::new(command);
         let id = wait::until("the query runs", SOON, async || {
             let jobs = site.api.get("/jobs?status=RUNNING").await.unwrap().json();
             jobs[0]["jobId"]

@@ -3,7 +3,7 @@
 use super::{SPARK_SOON, SqlServers};
 use crate::clients::support::here;
 use crate::jvm::libraries::fetch;
-use doyen_tests::cli::{Ended, Started};
+use doyen_tests::cli::{Background, Outcome};
 use doyen_tests::fixtures::stop_clean;
 use doyen_tests::leftovers;
 use doyen_tests::livy::Session;
@@ -35,14 +35,14 @@ class Failing(Job):
         raise KeyError('its own')
 ";
 
-async fn sql(site: &SqlServers, text: &str) -> Ended {
+async fn sql(site: &SqlServers, text: &str) -> Outcome {
     site.user
         .run_with("sql --context sql --json", &[text])
         .await
 }
 
 #[track_caller]
-fn warns(ended: &Ended, words: &str) {
+fn warns(ended: &Outcome, words: &str) {
     let said = format!("{}{}", ended.ok(), ended.stderr);
     assert!(said.contains(words), "no `{words}` in {said}");
 }
@@ -229,15 +229,15 @@ fn blocks(language: &str) -> Vec<&'static str> {
 }
 
 /// With its address.
-async fn metastore(site: &SqlServers) -> (Started, String) {
+async fn metastore(site: &SqlServers) -> (Background, String) {
     let mut python = site.user.command(&Need::Spark.python());
     python.args(["-c", "import pyspark; print(pyspark.__path__[0])"]);
-    let jars = format!("{}/jars/*", Started::new(python).end().await.ok());
+    let jars = format!("{}/jars/*", Background::new(python).end().await.ok());
     let mut java = site.user.command(Path::new("java"));
     java.args(["-XX:TieredStopAtLevel=1", "-cp", &jars]);
     java.arg(here().join("sql/Metastore.java"))
         .arg(site.user.path("warehouse"));
-    let started = Started::new(java);
+    let started = Background::new(java);
     let said = started.until_it_says(" listens").await;
     let address = said.lines().find_map(|line| line.strip_suffix(" listens"));
     (started, address.unwrap().to_owned())

@@ -6,7 +6,7 @@ use crate::cluster_managers::{SPARK_SOON, assert_refused, begin_creation};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use doyen_tests::needs::Need;
-use doyen_tests::running::Running;
+use doyen_tests::running::ChildProcess;
 use doyen_tests::services::kubernetes::USER;
 use doyen_tests::services::spark;
 use serde_json::Value;
@@ -66,7 +66,7 @@ pub(super) async fn of(site: &OnKubernetes, pod: &Value) -> Vec<Value> {
 }
 
 /// Does what the entry point of Spark's image does, with the pod's volumes in the site's folder.
-async fn run_container(site: &OnKubernetes, pod: &Value, secrets: &[Value]) -> Running {
+async fn run_container(site: &OnKubernetes, pod: &Value, secrets: &[Value]) -> ChildProcess {
     let folder = site.folder.path();
     let container = &pod["spec"]["containers"][0];
     let here = |text: &Value| {
@@ -118,7 +118,7 @@ async fn run_container(site: &OnKubernetes, pod: &Value, secrets: &[Value]) -> R
         .env("SPARK_LOCAL_IP", "127.0.0.1");
     command.env("SPARK_CONF_DIR", folder.join("spark-conf"));
     command.env("SPARK_LOCAL_DIRS", folder);
-    Running::start(command, folder, "container").unwrap()
+    ChildProcess::start(command, folder, "container").unwrap()
 }
 
 #[needs(Heavy, Spark, Kubernetes)]

@@ -42,7 +42,7 @@ class RoundTrip(SparkJob):
         return [file.getOwner(), [n for n in ['doyen', 'jobs', 'submitter'] if n + '.keytab' in seen]]
 ";
 
-struct Secured {
+struct KerberizedYarn {
     site: OnYarn,
     /// The folder of `doyen.keytab`, `jobs.keytab` and `submitter.keytab`.
     keytabs: PathBuf,
@@ -64,7 +64,7 @@ fn owned(properties: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.map(|&(k, v)| (k.to_owned(), v.to_owned())).collect()
 }
 
-impl Secured {
+impl KerberizedYarn {
     async fn start(blocks: &[String]) -> Self {
         let kerberos = Kerberos::start(&mut |_| ()).await.unwrap();
         let [keytab, ..] = ["hadoop/localhost", "doyen", "jobs", "submitter"]
@@ -232,7 +232,7 @@ fn expiry(config: &Value) -> Option<OffsetDateTime> {
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expiry_of_delegation_tokens() {
-    let secured = Secured::start(&manual()).await;
+    let secured = KerberizedYarn::start(&manual()).await;
     assert_eq!(expiry(&secured.create("own", &[]).await), None);
     // A worker on another host does not have the server's file.
     let [keytab, hidden] = ["jobs.keytab", "hidden"].map(|name| secured.keytabs.join(name));
@@ -271,7 +271,7 @@ async fn expiry_of_delegation_tokens() {
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restart_renews_proxy_user_tokens() {
-    let secured = Secured::start(&manual()).await;
+    let secured = KerberizedYarn::start(&manual()).await;
     let settings = [AS_ANNA, ("doyen.restart.policy", "on-failure")];
     let first = expiry(&secured.create("proxied", &settings).await).unwrap();
     wait_for_report(
@@ -297,7 +297,7 @@ async fn restart_renews_proxy_user_tokens() {
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_keytab_with_direct_access() {
-    let secured = Secured::start(&manual()[..1]).await;
+    let secured = KerberizedYarn::start(&manual()[..1]).await;
     for mode in ["client", "cluster"] {
         let config = secured.create(mode, &[(CLIENT_MODE.0, mode)]).await;
         assert_eq!(expiry(&config), None);
@@ -326,7 +326,7 @@ async fn store_keytab_with_direct_access() {
 #[needs(Heavy, Spark, Kerberos)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_mode_proxy_user_warns() {
-    let secured = Secured::start(&manual()[..2]).await;
+    let secured = KerberizedYarn::start(&manual()[..2]).await;
     let api = &secured.site.api;
     let keytab = secured.keytabs.join("submitter.keytab");
     secured.kerberos.ticket("submitter", &keytab).unwrap();

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use doyen_tests::fixtures::{Fixture, create_spark_context};
 use doyen_tests::needs::Need;
-use doyen_tests::running::Running;
+use doyen_tests::running::ChildProcess;
 use doyen_tests::services::kubernetes::Kubernetes;
 use doyen_tests::services::spark;
 use doyen_tests::{ports, wait};
@@ -304,7 +304,7 @@ async fn pods_meet_the_restricted_level() {
         let command = driver_command(&kubernetes, &pod, &root, &python).await;
         // A pod has only the copy that Spark has mounted.
         fs::remove_file(folder.path().join("executor.yaml")).unwrap();
-        Running::start(command, &root, "driver").unwrap()
+        ChildProcess::start(command, &root, "driver").unwrap()
     };
     let ((), mut driver) = tokio::join!(creation, kubelet);
     find(&kubernetes, "pods?labelSelector=spark-role=executor").await;

@@ -65,7 +65,7 @@ impl Objects {
 }
 
 /// Server 0 is new. The old one takes the creator for the owner, but its writes keep the transfer.
-pub(super) async fn hand_over_beside_old_server(site: &FeatureUpgrade) {
+pub(super) async fn transfer_beside_old_server(site: &FeatureUpgrade) {
     let [new, old] = site.user("alice");
     old.upload_executable("gift", ECHO).await.unwrap();
     expect(&new, "PUT /binaries/gift/owner?user=bob", 200).await;

@@ -132,7 +132,7 @@ async fn from_1b809747_features_stay_usable() {
             create_context(&alice[0], NEW).await;
             workload.contexts.push(NEW);
             spares::ask_both_releases(&site, versions_differ).await;
-            grants::hand_over_beside_old_server(&site).await;
+            grants::transfer_beside_old_server(&site).await;
             grants::revoke_beside_old_server(&site, OLD).await;
             sessions::assert_long_statement_fails(&alice[0], OLD).await;
         }
