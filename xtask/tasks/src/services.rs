@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use doyen_tests::hosts::Host;
-use doyen_tests::services::Kept;
+use doyen_tests::services::DetachedServer;
 use doyen_tests::services::haproxy::HaProxy;
 use doyen_tests::services::hdfs::{self, Hdfs};
 use doyen_tests::services::kubernetes::Kubernetes;
@@ -101,7 +101,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Verdict> {
 }
 
 /// The recorded servers of a service.
-fn known(folder: &Path) -> Vec<Kept> {
+fn known(folder: &Path) -> Vec<DetachedServer> {
     let text = fs::read_to_string(folder.join("running.json")).unwrap_or_default();
     serde_json::from_str(&text).unwrap_or_default()
 }
@@ -164,7 +164,7 @@ async fn start(
     python: &Path,
     folder: &Path,
     say: &mut dyn FnMut(&str),
-) -> Result<Vec<Kept>> {
+) -> Result<Vec<DetachedServer>> {
     match service {
         Service::ZooKeeper => {
             let options = zookeeper::Options {
@@ -235,7 +235,7 @@ async fn down(name: &str, folder: &Path) -> Result<()> {
 }
 
 /// Lists the servers. The verdict is good if all of them answer.
-async fn list(options: &Options, servers: &[Kept]) -> Result<Verdict> {
+async fn list(options: &Options, servers: &[DetachedServer]) -> Result<Verdict> {
     let mut rows = Vec::new();
     let mut good = true;
     for server in servers {
@@ -271,7 +271,7 @@ async fn list(options: &Options, servers: &[Kept]) -> Result<Verdict> {
 }
 
 /// The state that a server reports, or else that it listens.
-async fn state(server: &Kept) -> Result<String> {
+async fn state(server: &DetachedServer) -> Result<String> {
     let address = server.listens().await?;
     let mode = if server.name == "zookeeper" {
         zookeeper::mode(address).await
@@ -293,7 +293,7 @@ mod tests {
         let folder = parent.path().join("zookeeper");
         assert!(!is_up("none", &folder).await.unwrap());
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let kept = Kept {
+        let kept = DetachedServer {
             name: "zookeeper".to_owned(),
             address: listener.local_addr().unwrap().to_string(),
             pid: u32::MAX,

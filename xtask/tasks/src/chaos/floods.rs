@@ -6,7 +6,7 @@ use doyen_tests::cluster::Cluster;
 use doyen_tests::fixtures::drivers;
 use doyen_tests::load::flood::{Exchange, count_answers, served};
 use doyen_tests::load::{Account, Auditor};
-use doyen_tests::site::Past;
+use doyen_tests::site::FaultRecord;
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ impl Floods {
         cluster: &mut Cluster,
         auditor: &Auditor,
         per_second: u32,
-    ) -> Result<Past> {
+    ) -> Result<FaultRecord> {
         let name = format!("flood-{}", self.times.len());
         let servers: Vec<_> = (0..SERVERS).map(|index| cluster.api(index)).collect();
         let epoch = cluster.state(0).await?.epoch;
@@ -67,7 +67,7 @@ impl Floods {
         }
         let what = format!("{name}: {}", json!(count_answers(&exchanges)));
         self.exchanges.extend(exchanges);
-        Ok(Past {
+        Ok(FaultRecord {
             what,
             from,
             over,

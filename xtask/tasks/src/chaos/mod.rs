@@ -14,7 +14,7 @@ use clap::{Args, ValueEnum};
 use doyen_tests::built::build_package;
 use doyen_tests::load::{Account, Sample, longest_silence_ms, sum_up};
 use doyen_tests::program::{build_doyen, target};
-use doyen_tests::site::{InfrastructureFault, Past, Store};
+use doyen_tests::site::{FaultRecord, InfrastructureFault, Store};
 use floods::Floods;
 use plan::{Mode, Plan, Turn, ZOOKEEPERS};
 use serde_json::{Map, Value};
@@ -212,10 +212,10 @@ async fn inject(
     options: &Options,
     testbed: &mut Testbed,
     floods: &mut Floods,
-    past: &mut Vec<Past>,
+    past: &mut Vec<FaultRecord>,
 ) -> Result<()> {
     let start = Instant::now();
-    let mut note = |fault: Past| {
+    let mut note = |fault: FaultRecord| {
         let took = fault.up.duration_since(fault.over).as_secs_f64();
         let at = fault.from.duration_since(start).as_secs_f64();
         say::note(format!(
@@ -252,7 +252,7 @@ fn failures(start: Instant, samples: &[Sample]) -> impl Iterator<Item = String> 
 }
 
 /// The fields of the JSON summary, except those about singleton holders.
-fn lines(start: Instant, past: &[Past], account: &Account) -> Map<String, Value> {
+fn lines(start: Instant, past: &[FaultRecord], account: &Account) -> Map<String, Value> {
     let summary = sum_up(&account.samples);
     let jobs = account.samples.iter().filter(|s| s.job.is_some()).count();
     let end = past.last().map_or(start, |fault| fault.up);

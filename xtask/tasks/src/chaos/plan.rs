@@ -1,7 +1,7 @@
 //! The sequence of faults, which is drawn from a seed.
 
 use doyen_core::splitmix::SplitMix64;
-use doyen_tests::site::{Fault, InfrastructureFault, Store, Who};
+use doyen_tests::site::{Fault, InfrastructureFault, Store, Victim};
 use std::time::Duration;
 
 /// How many servers and ZooKeeper servers there are.
@@ -78,10 +78,10 @@ impl Plan {
     }
 
     /// Half of all faults hit the holder, where they matter most.
-    fn who(&mut self) -> Who {
+    fn who(&mut self) -> Victim {
         match self.below(2) {
-            0 => Who::Holder,
-            _ => Who::Server(self.index(SERVERS)),
+            0 => Victim::Holder,
+            _ => Victim::Server(self.index(SERVERS)),
         }
     }
 
@@ -113,18 +113,18 @@ impl Plan {
             6 => Fault::Mute(who),
             7 => Fault::Refused(who),
             8 => Fault::Lossy(who, 10 + 10 * u8::try_from(self.below(4)).unwrap_or(0)),
-            9 => Fault::PowerOff(Who::WithoutDriver),
+            9 => Fault::PowerOff(Victim::WithoutDriver),
             10 => Fault::Late(who),
             11 => Fault::NameNode,
             12 => Fault::ZooKeeper(self.index(ZOOKEEPERS)),
-            13 => Fault::PowerOff(Who::Holder),
+            13 => Fault::PowerOff(Victim::Holder),
             14 | 15 if has_workers => Fault::KillAll,
             _ if has_workers => Fault::PowerOffWorker,
-            14 => Fault::PowerOff(Who::WithDriver),
-            15 => Fault::Kill(Who::WithDriver),
-            16 | 17 => Fault::Terminate(Who::WithDriver),
-            18 => Fault::KillDriver(Who::WithDriver),
-            _ => Fault::PauseDriver(Who::WithDriver),
+            14 => Fault::PowerOff(Victim::WithDriver),
+            15 => Fault::Kill(Victim::WithDriver),
+            16 | 17 => Fault::Terminate(Victim::WithDriver),
+            18 => Fault::KillDriver(Victim::WithDriver),
+            _ => Fault::PauseDriver(Victim::WithDriver),
         };
         // One in six lasts beyond `stable-after`, so that a server is downed.
         let lasts = match self.below(6) {
@@ -201,9 +201,9 @@ mod tests {
         for (fault, only) in [
             (Fault::PowerOffWorker, Mode::Cluster),
             (Fault::KillAll, Mode::Cluster),
-            (Fault::PowerOff(Who::WithDriver), Mode::Containers),
-            (Fault::Terminate(Who::WithDriver), Mode::Containers),
-            (Fault::PauseDriver(Who::WithDriver), Mode::Containers),
+            (Fault::PowerOff(Victim::WithDriver), Mode::Containers),
+            (Fault::Terminate(Victim::WithDriver), Mode::Containers),
+            (Fault::PauseDriver(Victim::WithDriver), Mode::Containers),
         ] {
             for mode in [Mode::Hosts, Mode::Containers, Mode::Cluster] {
                 let mut turns = Plan::new(7, mode).take(200);

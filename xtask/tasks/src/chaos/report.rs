@@ -1,7 +1,7 @@
 //! Availability over time as one HTML file that opens offline.
 
 use doyen_tests::load::{Sample, millis};
-use doyen_tests::site::Past;
+use doyen_tests::site::FaultRecord;
 use std::fmt::Write;
 use std::time::Instant;
 
@@ -27,7 +27,7 @@ struct Second {
 /// The page: the latency of requests in each second, over the faults of that time.
 pub(super) fn html(
     start: Instant,
-    past: &[Past],
+    past: &[FaultRecord],
     samples: &[Sample],
     driver_access: &str,
 ) -> String {
@@ -74,7 +74,7 @@ fn by_second(start: Instant, samples: &[Sample]) -> Vec<Second> {
 }
 
 /// One line: the bands of its faults, then its columns.
-fn draw(page: &mut String, first: usize, seconds: &[Second], start: Instant, past: &[Past]) {
+fn draw(page: &mut String, first: usize, seconds: &[Second], start: Instant, past: &[FaultRecord]) {
     let width = LINE_SECONDS * SECOND;
     let _ = write!(page, "<svg width=\"{width}\" height=\"{}\">", HEIGHT + 12);
     let mut band = |class: &str, from: Instant, to: Instant, what: &str| {
@@ -144,7 +144,7 @@ mod tests {
         let calls: Vec<_> = seconds.iter().map(|s| (s.calls, s.failed)).collect();
         assert_eq!(calls, [(2, 0), (0, 0), (1, 1)]);
         assert!((seconds[0].longest_ms - 500.0).abs() < 1e-6);
-        let past = [Past {
+        let past = [FaultRecord {
             what: "the holder killed".to_owned(),
             from: at(500),
             over: at(1_000),

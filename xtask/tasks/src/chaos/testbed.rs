@@ -10,7 +10,7 @@ use doyen_tests::http::Client;
 use doyen_tests::jvm::JobApi;
 use doyen_tests::load::{Account, Auditor, ORDERS_SOURCE, Orders, Stream};
 use doyen_tests::services::haproxy::HaProxy;
-use doyen_tests::site::{Fault, Past, Site};
+use doyen_tests::site::{Fault, FaultRecord, Site};
 use doyen_tests::wait;
 use std::ops::Range;
 use std::path::Path;
@@ -116,7 +116,7 @@ impl Testbed {
 
     /// Injects one fault. Waits until the servers are back, the stream goes on, and the turn's
     /// quiet time is over.
-    pub(super) async fn inject(&mut self, turn: Turn) -> Result<Past> {
+    pub(super) async fn inject(&mut self, turn: Turn) -> Result<FaultRecord> {
         let restarts = self.restarts();
         let mut past = self.site.suffer(turn.fault, turn.lasts).await?;
         if turn.fault == Fault::KillAll {
@@ -149,7 +149,7 @@ impl Testbed {
 
     /// The requests that waited during an outage arrive like a flood. Waits until the proxy repeats
     /// requests again, which the next fault needs.
-    async fn wait_for_backlog(&mut self, past: &mut Past) -> Result<()> {
+    async fn wait_for_backlog(&mut self, past: &mut FaultRecord) -> Result<()> {
         let limit = past.up + BACKLOG_MAX;
         loop {
             let samples = self.orders.samples();
@@ -164,7 +164,11 @@ impl Testbed {
         }
     }
 
-    pub(super) async fn flood(&mut self, floods: &mut Floods, per_second: u32) -> Result<Past> {
+    pub(super) async fn flood(
+        &mut self,
+        floods: &mut Floods,
+        per_second: u32,
+    ) -> Result<FaultRecord> {
         floods
             .run(&mut self.site.cluster, &self.auditor, per_second)
             .await

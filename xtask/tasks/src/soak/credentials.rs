@@ -3,7 +3,7 @@
 use super::periods::Periods;
 use super::team::TEAMS;
 use anyhow::Result;
-use doyen_tests::certificates::{Authority, Issued};
+use doyen_tests::certificates::{Authority, CertificateFiles};
 use doyen_tests::cluster::Options;
 use doyen_tests::running::run;
 use serde::Deserialize;
@@ -34,7 +34,7 @@ pub(super) struct Credentials {
     doyen: PathBuf,
     periods: Periods,
     authority: Authority,
-    issued: Issued,
+    issued: CertificateFiles,
     /// The tokens of all teams for each day, newest first.
     generations: RefCell<VecDeque<Vec<Token>>>,
     folder: TempDir,
