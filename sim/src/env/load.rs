@@ -5,7 +5,7 @@ use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::random::Random;
 use crate::schedule::load::{Load, LoadRequest};
-use crate::schedule::model::{Ask, At, Target};
+use crate::schedule::model::{At, ScheduledRequest, Target};
 use crate::trace::observation::{LoadOutcome, NodeId, Sink, TaskObservation};
 use doyen_core::identity::Role;
 use doyen_core::input::{Input, RequestId};
@@ -272,7 +272,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     fn serve_attempt(&mut self, number: u64, pid: Pid, id: EntryId) {
         let load = &self.load.loads[self.load.attempts[&number].load];
         let server = Target::Named(self.nodes[pid.node].name.clone());
-        let mut ask = Ask::new(At::default(), server, load.request(number));
+        let mut ask = ScheduledRequest::new(At::default(), server, load.request(number));
         ask.set_options(|options| options.user = Some(load.user.clone()));
         if let Some(request) = self.ask_of(pid.node, &ask, &ask.options()) {
             self.load.admitted.insert(request, (number, pid, id));

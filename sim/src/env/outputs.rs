@@ -6,7 +6,7 @@ use super::events::{Event, Pid};
 use super::executor::Executor;
 use super::node::NodeRandom;
 use super::store::{Call, CallOwner, StoreFault};
-use crate::schedule::crash_point::{Accident, Act, Doing, Family};
+use crate::schedule::crash_point::{CountedOperation, CrashAction, Family, OperationKind};
 use crate::trace::observation::{NodeId, Sink};
 use doyen_core::output::{ClusterEvent, Output};
 use std::time::Duration;
@@ -27,11 +27,11 @@ pub(crate) enum Response {
 pub(crate) struct CrashPoint {
     /// The index of its fault in the schedule.
     pub(super) fault: usize,
-    pub(super) act: Act,
+    pub(super) act: OperationKind,
     pub(super) writes: Option<Family>,
     /// How many more matching outputs it waits for.
     pub(super) left: u32,
-    pub(crate) what: Accident,
+    pub(crate) what: CrashAction,
 }
 
 /// The crash points of one node.
@@ -44,11 +44,11 @@ impl CrashPoints {
         if self.0.is_empty() {
             return None;
         }
-        self.count(Doing::of(output)?)
+        self.count(CountedOperation::of(output)?)
     }
 
     /// The same for any operation.
-    pub(super) fn count(&mut self, doing: Doing<'_>) -> Option<CrashPoint> {
+    pub(super) fn count(&mut self, doing: CountedOperation<'_>) -> Option<CrashPoint> {
         let counts = |point: &CrashPoint| doing.counts(point.act, point.writes);
         for point in self.0.iter_mut().filter(|point| counts(point)) {
             point.left = point.left.saturating_sub(1);
@@ -97,42 +97,42 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let pid = self.nodes[id].pid;
         let fault = point.fault;
         match point.what {
-            Accident::KillBefore => {
+            CrashAction::KillBefore => {
                 self.nodes[id].process.outputs.push_front(output);
                 self.kill(id);
                 self.restart_after(fault, id);
             }
-            Accident::KillAfter => {
+            CrashAction::KillAfter => {
                 self.carry_out(id, output, Response::Delivered);
                 self.kill(id);
                 self.restart_after(fault, id);
             }
-            Accident::PauseBefore => {
+            CrashAction::PauseBefore => {
                 self.nodes[id].process.outputs.push_front(output);
                 self.pause_during(fault, id);
             }
-            Accident::PauseAfter => {
+            CrashAction::PauseAfter => {
                 self.carry_out(id, output, Response::Delivered);
                 if self.is_living(pid) {
                     self.pause_during(fault, id);
                 }
             }
-            Accident::LoseAnswer => self.carry_out(id, output, Response::Lost),
-            Accident::Never => {
+            CrashAction::LoseAnswer => self.carry_out(id, output, Response::Lost),
+            CrashAction::Never => {
                 if !self.lose_store_call(id, &output) {
                     self.carry_out(id, output, Response::Delivered);
                 }
             }
-            Accident::ActLate => self.delay_output(id, output, fault),
-            Accident::StoreLost => {
+            CrashAction::ActLate => self.delay_output(id, output, fault),
+            CrashAction::StoreLost => {
                 self.break_store(fault, vec![id], StoreFault::Unavailable { refuses: false });
                 self.carry_out(id, output, Response::Delivered);
             }
-            Accident::CommitsFail => {
+            CrashAction::CommitsFail => {
                 self.break_store(fault, vec![id], StoreFault::CommitsLost);
                 self.carry_out(id, output, Response::Delivered);
             }
-            Accident::StampLeaps => {
+            CrashAction::StampLeaps => {
                 let response = match output {
                     Output::Commit { .. } => Response::ClockAhead,
                     _ => Response::Delivered,

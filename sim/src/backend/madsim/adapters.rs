@@ -5,7 +5,7 @@ use crate::env::lifecycle::{ProcessSpec, SECRET};
 use crate::env::outputs::CrashPoints;
 use crate::env::process::Process;
 use crate::panics::caught;
-use crate::schedule::crash_point::Accident;
+use crate::schedule::crash_point::CrashAction;
 use crate::trace::observation::NodeId;
 use async_trait::async_trait;
 use doyen_core::input::{Command, EffectReport, Input, RequestId};
@@ -242,7 +242,7 @@ impl Decider for Port {
             && let Some(point) = shared.crash_points.reached_by(&output)
         {
             self.mailbox.urgent.notify_one();
-            shared.is_killed = point.what == Accident::KillBefore;
+            shared.is_killed = point.what == CrashAction::KillBefore;
         }
         (!shared.is_killed).then_some(output)
     }

@@ -11,7 +11,7 @@ use super::random::Random;
 use super::store::EPOCH_MS;
 use super::tasks::TaskEvent;
 use crate::fnv::fnv;
-use crate::schedule::model::{Ask, Request};
+use crate::schedule::model::{Request, ScheduledRequest};
 use crate::schedule::options::RequestOptions;
 use crate::trace::observation::{LoadOutcome, NodeId, Observation, Sink};
 use doyen_core::identity::{CallId, ContextId, JobId};
@@ -152,7 +152,7 @@ fn key_of(key: &str, route: &str, content: &str) -> RequestKey {
 /// The command that the REST layer gives to core for a request with this new id; `None` if the
 /// request begins with a read.
 pub(super) fn command(
-    ask: &Ask,
+    ask: &ScheduledRequest,
     options: &RequestOptions,
     id: &str,
     request: RequestId,
@@ -237,7 +237,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let Some(node) = self.resolve(&ask.of).and_then(super::paths::Side::node) else {
             return;
         };
-        self.ask_of(node, ask, &schedule.ask_options[number]);
+        self.ask_of(node, ask, &schedule.request_options[number]);
     }
 
     /// Sends a request to this node; `None` if it names a job whose id the client never got, or is not
@@ -245,7 +245,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
     pub(crate) fn ask_of(
         &mut self,
         node: NodeId,
-        ask: &Ask,
+        ask: &ScheduledRequest,
         options: &RequestOptions,
     ) -> Option<RequestId> {
         let reads = match &ask.what {
@@ -320,7 +320,12 @@ impl<X: Executor, S: Sink> Env<X, S> {
     }
 
     /// The context whose owner the server checks when the request arrives.
-    fn pin(&mut self, node: NodeId, ask: &Ask, options: &RequestOptions) -> Option<ContextId> {
+    fn pin(
+        &mut self,
+        node: NodeId,
+        ask: &ScheduledRequest,
+        options: &RequestOptions,
+    ) -> Option<ContextId> {
         let (Request::Submit { context, .. } | Request::DeleteContext { context }) = &ask.what
         else {
             return None;

@@ -5,7 +5,7 @@ use crate::env::Env;
 use crate::env::clients::command;
 use crate::env::events::Pid;
 use crate::env::executor::Executor;
-use crate::schedule::model::{Ask, At, Request, Target};
+use crate::schedule::model::{At, Request, ScheduledRequest, Target};
 use crate::trace::observation::{NodeId, Sink, TaskObservation};
 use doyen_core::jobs::configured::{ConfiguredStart, CreateResponse};
 use doyen_core::output::Answer;
@@ -83,7 +83,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
         }
         let context = task.name.clone();
         let server = Target::Named(self.nodes[pid.node].name.clone());
-        let ask = Ask::new(At::default(), server, Request::CreateContext { context });
+        let ask = ScheduledRequest::new(At::default(), server, Request::CreateContext { context });
         let request = self.open(pid.node, &ask.what, None, None, None);
         let Some(command) = command(&ask, &ask.options(), &self.new_id(), request) else {
             unreachable!("a creation begins with a command");

@@ -4,7 +4,7 @@ use super::{Progress, Running, StepResult};
 use crate::env::Env;
 use crate::env::events::Pid;
 use crate::env::executor::Executor;
-use crate::schedule::model::{Ask, At, Request};
+use crate::schedule::model::{At, Request, ScheduledRequest};
 use crate::schedule::settings::address_of;
 use crate::trace::observation::{NodeId, Sink};
 use doyen_core::jobs::drain::{DrainChange, DrainRequest, DrainTimeout};
@@ -12,7 +12,12 @@ use doyen_core::store::transaction::TransactionId;
 use std::time::Duration;
 
 impl<X: Executor, S: Sink> Env<X, S> {
-    pub(in crate::env) fn request_drain(&mut self, node: NodeId, server: &str, ask: &Ask) {
+    pub(in crate::env) fn request_drain(
+        &mut self,
+        node: NodeId,
+        server: &str,
+        ask: &ScheduledRequest,
+    ) {
         let pid = self.nodes[node].pid;
         let is_alive = self.nodes[node].is_alive();
         let Some(layout) = self.layout_at(pid).filter(|_| is_alive) else {

@@ -7,7 +7,7 @@ use crate::env::events::{Event, Pid};
 use crate::env::executor::Executor;
 use crate::env::outputs::{CrashPoint, Response};
 use crate::env::store::{Call, StoreFault};
-use crate::schedule::crash_point::{Accident, Doing};
+use crate::schedule::crash_point::{CountedOperation, CrashAction};
 use crate::trace::observation::{Sink, TaskObservation};
 use doyen_core::identity::JobId;
 use doyen_core::jobs::application::executors::Executors;
@@ -32,11 +32,11 @@ pub(crate) enum TaskOperation {
 }
 
 impl TaskOperation {
-    const fn doing(&self) -> Doing<'_> {
+    const fn doing(&self) -> CountedOperation<'_> {
         match self {
-            Self::Store(Call::Commit(_, transaction)) => Doing::Commit(transaction),
-            Self::Store(_) => Doing::Read,
-            _ => Doing::Effect,
+            Self::Store(Call::Commit(_, transaction)) => CountedOperation::Commit(transaction),
+            Self::Store(_) => CountedOperation::Read,
+            _ => CountedOperation::Effect,
         }
     }
 }
@@ -71,38 +71,42 @@ impl<X: Executor, S: Sink> Env<X, S> {
         self.sink
             .task_seen(self.now, &TaskObservation::CrashPointReached { node });
         match point.what {
-            Accident::StoreLost => {
+            CrashAction::StoreLost => {
                 self.break_store(
                     fault,
                     vec![node],
                     StoreFault::Unavailable { refuses: false },
                 );
             }
-            Accident::CommitsFail => self.break_store(fault, vec![node], StoreFault::CommitsLost),
+            CrashAction::CommitsFail => {
+                self.break_store(fault, vec![node], StoreFault::CommitsLost);
+            }
             _ => {}
         }
         match (point.what, operation) {
-            (Accident::KillBefore, _) => {}
-            (Accident::PauseBefore, operation) => {
+            (CrashAction::KillBefore, _) => {}
+            (CrashAction::PauseBefore, operation) => {
                 self.plan_task_event(pid, TaskEvent::Perform(operation));
             }
-            (Accident::ActLate, TaskOperation::Store(call)) => self.delay_call(node, call, fault),
-            (Accident::Never, TaskOperation::Store(call)) => {
+            (CrashAction::ActLate, TaskOperation::Store(call)) => {
+                self.delay_call(node, call, fault);
+            }
+            (CrashAction::Never, TaskOperation::Store(call)) => {
                 self.time_out(&self.unanswered_call(node, call));
             }
-            (Accident::ActLate, effect) => self.delay_effect(pid, effect, fault),
-            (Accident::LoseAnswer, operation) => self.perform(pid, operation, Response::Lost),
-            (Accident::StampLeaps, commit @ TaskOperation::Store(Call::Commit(..))) => {
+            (CrashAction::ActLate, effect) => self.delay_effect(pid, effect, fault),
+            (CrashAction::LoseAnswer, operation) => self.perform(pid, operation, Response::Lost),
+            (CrashAction::StampLeaps, commit @ TaskOperation::Store(Call::Commit(..))) => {
                 self.perform(pid, commit, Response::ClockAhead);
             }
             (_, operation) => self.perform(pid, operation, Response::Delivered),
         }
         match point.what {
-            Accident::KillBefore | Accident::KillAfter => {
+            CrashAction::KillBefore | CrashAction::KillAfter => {
                 self.kill(node);
                 self.restart_after(fault, node);
             }
-            Accident::PauseBefore | Accident::PauseAfter => self.pause_during(fault, node),
+            CrashAction::PauseBefore | CrashAction::PauseAfter => self.pause_during(fault, node),
             _ => {}
         }
     }

@@ -109,7 +109,7 @@ impl Fault {
 pub(crate) struct TypedSchedule {
     schedule: Schedule,
     pub(crate) server_options: Vec<ServerOptions>,
-    pub(crate) ask_options: Vec<RequestOptions>,
+    pub(crate) request_options: Vec<RequestOptions>,
     pub(crate) fault_options: Vec<FaultOptions>,
 }
 
@@ -118,7 +118,7 @@ impl TypedSchedule {
         Self {
             schedule: schedule.clone(),
             server_options: schedule.servers.iter().map(Server::options).collect(),
-            ask_options: schedule
+            request_options: schedule
                 .workload
                 .iter()
                 .map(ScheduledRequest::options)
@@ -143,7 +143,9 @@ impl TypedSchedule {
 
     /// Whether a context needs a cluster manager.
     pub(crate) fn uses_manager(&self) -> bool {
-        self.ask_options.iter().any(RequestOptions::uses_manager)
+        self.request_options
+            .iter()
+            .any(RequestOptions::uses_manager)
     }
 
     /// Whether a server has a budget for the metadata store.
@@ -154,7 +156,7 @@ impl TypedSchedule {
     }
 
     pub(crate) fn has_callbacks(&self) -> bool {
-        self.ask_options
+        self.request_options
             .iter()
             .any(|request| request.callback.is_some())
     }
@@ -168,7 +170,7 @@ impl TypedSchedule {
     }
 
     fn requests(&self) -> impl Iterator<Item = (&ScheduledRequest, &RequestOptions)> {
-        self.workload.iter().zip(&self.ask_options)
+        self.workload.iter().zip(&self.request_options)
     }
 }
 
