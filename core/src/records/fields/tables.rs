@@ -100,7 +100,7 @@ fields! {
         rest: Omitted;
     } + extensions {
         /// The ids that the site had before its last repairs, the latest first (F11).
-        FORMER: Vec<ClusterId> = "former", Plain;
+        FORMER: Vec<ClusterId> = "former", Note(&Plain);
     }
 
     SingletonRecord { epoch: Plain; holder: IDENTITY; rest: Omitted; }
@@ -149,7 +149,7 @@ fields! {
         SPARE: Spare = "spare", Spare::SHAPE;
         FAILED_HOSTS: Vec<FailedHost> = "failed_hosts", FailedHost::SHAPE;
         HAND_OUT: HandOut = "hand_out", HandOut::SHAPE;
-        LOST_SPARE: bool = "lost_spare", Plain;
+        LOST_SPARE: bool = "lost_spare", Note(&Plain);
         SERVER: String = "server", Plain;
     }
 
