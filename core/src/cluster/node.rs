@@ -328,9 +328,14 @@ impl<S: Service> Node<S> {
         {
             return self.stop(reason);
         }
-        let Some(former_holder) = changes.holder else {
+        // While `cluster` is unreadable, a joiner can learn that it is the holder before it learns
+        // that it is a member.
+        let has_joined_as_holder =
+            changes.roster && !self.in_tenure && self.protocol.state.holds_singleton();
+        if changes.holder.is_none() && !has_joined_as_holder {
             return;
-        };
+        }
+        let former_holder = changes.holder.flatten();
         self.protocol.holder_changed();
         self.end_tenure();
         let state = &mut self.protocol.state;

@@ -349,3 +349,20 @@ fn f2_replaced_roster_needs_new_incarnation() {
         assert_eq!(world.stops, [StopReason::Reincarnate]);
     }
 }
+
+/// The server reads that it is the holder before it can read that it is a member.
+#[test]
+fn f4_tenure_begins_with_membership() {
+    let mut world = restarted(1, &[1, 2, 3]);
+    world.hold(cluster_key());
+    world.pass(secs(11));
+    world.watched = false;
+    world.carry_out_held();
+    let whole = world.store.get(&cluster_key()).unwrap().value.clone();
+    world.other(|write| write.put_any(cluster_key(), "{".into()));
+    world.let_go(StoreResponse::Unknown);
+    world.other(|write| write.put_any(cluster_key(), whole));
+    world.pass(secs(1));
+    let is_take_over = |event: &ClusterEvent| matches!(event, ClusterEvent::OfficeTaken { .. });
+    assert_eq!(world.events.iter().filter(|it| is_take_over(it)).count(), 1);
+}
