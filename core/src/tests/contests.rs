@@ -116,3 +116,22 @@ fn r5_roster_writer_takes_singleton() {
     assert_eq!(world.members(), [s(1), s(3)]);
     assert_eq!(world.singleton().holder, s(3));
 }
+
+/// Our committed answer has replaced the lower side's announcement.
+#[test]
+fn r9_committed_answer_is_not_repeated() {
+    let mut world = announced_without(&[1, 2, 3]);
+    side_announces(&mut world, &[2], 3);
+    world.pass(ms(1_500));
+    assert_eq!(announcements(&world), 2);
+}
+
+#[test]
+fn r9_preferred_side_needs_no_guard() {
+    let mut world = World::member(1, &ALL, 1);
+    split_off(&mut world, &[4, 5]);
+    world.pass(secs(7));
+    side_announces(&mut world, &[4, 5], 3);
+    let replacement = ["put cluster@0", "check singleton@0"];
+    assert_eq!(world.written(&cluster_key()), [replacement]);
+}

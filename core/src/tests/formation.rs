@@ -8,6 +8,7 @@ use crate::output::{Answer, ClusterEvent, StopReason};
 use crate::records::call::CallOperation;
 use crate::records::cluster::Generation;
 use crate::records::layout::cluster_key;
+use crate::store::model::StoreModel;
 use crate::wire::{Message, NackReason};
 use std::collections::BTreeSet;
 
@@ -544,4 +545,30 @@ fn outage_is_logged_once() {
             .retain(|event| matches!(event, ClusterEvent::StoreReachable { .. }));
         assert_eq!(world.events, [ClusterEvent::StoreReachable { reachable }]);
     }
+}
+
+/// The turn falls between two rounds of contacts.
+#[test]
+fn f3_turn_has_its_own_timer() {
+    let mut config = config();
+    config.times.seed_node_timeout = ms(5_250);
+    let mut world = World::start(&s(1), StoreModel::new(), config);
+    world.run();
+    world.pass(ms(5_240));
+    assert_eq!(world.commits, []);
+    world.pass(ms(20));
+    assert_eq!(world.written(&cluster_key()), [BOOTSTRAP]);
+}
+
+/// A new incarnation would have nobody to ask either.
+#[test]
+fn f1_no_retry_without_a_member() {
+    let mut world = World::newcomer(&s(3), &[1, 2], 1);
+    link(&mut world, 1);
+    ack(&mut world, 1);
+    nack(&mut world, 1, NackReason::Storeless);
+    world.pass(secs(12));
+    assert_eq!(world.stops, []);
+    ack(&mut world, 1);
+    assert_eq!(world.stops, [StopReason::Reincarnate]);
 }

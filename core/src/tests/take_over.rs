@@ -441,3 +441,18 @@ fn s5_outage_voids_challenge() {
     world.pass(ms(450));
     assert_eq!(world.written(&layout().singleton()), [[""; 0]; 0]);
 }
+
+/// S4, S8: the second candidate has challenged a silent holder, and then gets a proof.
+#[test]
+fn s4_proof_interrupts_wait_in_turn() {
+    let mut world = World::member(3, &[1, 2, 3], 1);
+    world.silence(&s(1));
+    world.pass(ms(860));
+    assert_eq!(challenges(&world), 1);
+    dies(&mut world, 1);
+    world.pass(ms(140));
+    assert!(claims(&world).is_empty());
+    world.pass(ms(20));
+    let is_by_proof = |event: &ClusterEvent| matches!(event, ClusterEvent::OfficeTaken { by, .. } if *by == TakenBy::Proof);
+    assert!(world.events.iter().any(is_by_proof));
+}
