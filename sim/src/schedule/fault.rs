@@ -45,7 +45,7 @@ impl Fault {
     #[must_use]
     pub const fn lasts(&self) -> bool {
         match self.kind.properties().timing {
-            Timing::Instant | Timing::Exit => self.until.is_some(),
+            Timing::Momentary | Timing::Exit => self.until.is_some(),
             Timing::Timed | Timing::Lasting | Timing::Repeating => true,
         }
     }

@@ -41,7 +41,7 @@ pub(crate) struct Properties<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Timing {
     /// It is over at once, unless it has `until`.
-    Instant,
+    Momentary,
     /// It ends a process at once. A server restarts at `until`, and otherwise stays down.
     Exit,
     /// It has a duration of its own, and needs no `until`.
@@ -126,31 +126,31 @@ impl FaultKind {
             Self::Flap { topology, .. } =>        ("flap",           NET,     Repeating, Paths(topology),      Applied, Cluster,   &[Local, Outage]),
             Self::Swizzle { targets, .. } =>      ("swizzle",        NET,     Repeating, Isolated(targets),    Applied, Cluster,   &[Outage]),
             Self::Link { from, to, .. } =>        ("link",           NET,     Lasting,   Links(from, to),      Applied, Cluster,   &[Local]),
-            Self::Replay { from, to } =>          ("replay",         NET,     Instant,   Connection(from, to), Ignored, Cluster,   &[]),
+            Self::Replay { from, to } =>          ("replay",         NET,     Momentary,   Connection(from, to), Ignored, Cluster,   &[]),
             Self::Pause { target } =>             ("pause",          STOPPED, Lasting,   Process(target),      Applied, Cluster,   &[Local]),
             Self::Crash { target } =>             ("crash",          DEATH,   Exit,      Process(target),      Applied, Cluster,   &[Steady, Local]),
             Self::CrashLoop { target, .. } =>     ("crash-loop",     DEATH,   Repeating, Node(target),         Applied, Cluster,   &[Fatal]),
             Self::CrashAll { drivers } =>         ("crash-all",      DEATH,   Lasting,   Servers(*drivers),    Applied, Cluster,   &[Fatal]),
             Self::Leave { target } =>             ("leave",          ORDERLY, Exit,      Process(target),      Applied, Cluster,   &[]),
-            Self::Start { target } =>             ("start",          ORDERLY, Instant,   Node(target),         Applied, Cluster,   &[]),
+            Self::Start { target } =>             ("start",          ORDERLY, Momentary,   Node(target),         Applied, Cluster,   &[]),
             Self::ClockDrift { target, .. } =>    ("clock-drift",    CLOCK,   Lasting,   Process(target),      Applied, Cluster,   &[Local]),
             Self::ClockFreeze { target } =>       ("clock-freeze",   CLOCK,   Lasting,   Process(target),      Applied, Cluster,   &[Local]),
-            Self::StampStep { .. } =>             ("stamp-step",     STORE,   Instant,   Shared,               Ignored, Cluster,   &[Outage, StoreClock]),
+            Self::StampStep { .. } =>             ("stamp-step",     STORE,   Momentary,   Shared,               Ignored, Cluster,   &[Outage, StoreClock]),
             Self::StoreSlow { targets, .. } =>    ("store-slow",     STORE,   Lasting,   Clients(targets),     Ignored, Cluster,   &[Local]),
             Self::StoreAway { targets, .. } =>    ("store-away",     STORE,   Lasting,   Clients(targets),     Applied, Cluster,   &[Local, Outage]),
-            Self::SessionLost { targets } =>      ("session-lost",   STORE,   Instant,   Clients(targets),     Ignored, Cluster,   &[Local]),
+            Self::SessionLost { targets } =>      ("session-lost",   STORE,   Momentary,   Clients(targets),     Ignored, Cluster,   &[Local]),
             Self::AnswersLost { targets, .. } =>  ("answers-lost",   STORE,   Lasting,   Clients(targets),     Ignored, Cluster,   &[]),
             Self::EventsMerged { targets, .. } => ("events-merged",  STORE,   Lasting,   Clients(targets),     Ignored, Cluster,   &[]),
-            Self::EngineDeath { target } =>       ("engine-death",   DEATH,   Instant,   Driver(target),       Applied, JobServer, &[]),
+            Self::EngineDeath { target } =>       ("engine-death",   DEATH,   Momentary,   Driver(target),       Applied, JobServer, &[]),
             Self::Launches { target, .. } =>      ("launches",       LAUNCH,  Lasting,   Node(target),         Ignored, JobServer, &[]),
             Self::IgnoresTerm { target } =>       ("ignores-term",   LAUNCH,  Lasting,   Driver(target),       Ignored, JobServer, &[]),
-            Self::PidReused { target } =>         ("pid-reused",     DEATH,   Instant,   Driver(target),       Applied, JobServer, &[]),
-            Self::DataLost { target } =>          ("data-lost",      LAUNCH,  Instant,   Node(target),         Ignored, JobServer, &[]),
+            Self::PidReused { target } =>         ("pid-reused",     DEATH,   Momentary,   Driver(target),       Applied, JobServer, &[]),
+            Self::DataLost { target } =>          ("data-lost",      LAUNCH,  Momentary,   Node(target),         Ignored, JobServer, &[]),
             Self::Manager { .. } =>               ("manager",        LAUNCH,  Lasting,   Shared,               Ignored, JobServer, &[]),
             Self::StoreRollback { .. } =>         ("store-rollback", STORE,   Lasting,   Shared,               Ignored, JobServer, &[Outage, Damage]),
             Self::RecordLost { .. } =>            ("record-lost",    STORE,   Lasting,   Shared,               Ignored, JobServer, &[Outage, Damage]),
             Self::ClockStep { target, suspended, .. } => {
-                let (classes, timing) = if *suspended { (CLOCK | STOPPED, Timed) } else { (CLOCK, Instant) };
+                let (classes, timing) = if *suspended { (CLOCK | STOPPED, Timed) } else { (CLOCK, Momentary) };
                 ("clock-step", classes, timing, Process(target), Applied, Cluster, &[Local])
             }
             Self::AtAct { target, what, .. } => {

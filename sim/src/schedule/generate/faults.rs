@@ -142,7 +142,7 @@ impl Draw<'_> {
         if matches!(kind, FaultKind::StampStep { .. }) && self.stream.percent(50) {
             return Some(self.leap(at, kind));
         }
-        let is_moment = matches!(kind.properties().timing, Timing::Instant | Timing::Timed);
+        let is_moment = matches!(kind.properties().timing, Timing::Momentary | Timing::Timed);
         Some(Fault {
             until: until.filter(|_| !is_moment),
             ..Fault::new(at, kind)
