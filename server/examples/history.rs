@@ -37,7 +37,8 @@ async fn main() -> Given<()> {
     let [config, jobs, hours] = arguments.as_slice() else {
         return Err("usage: history CONFIG_OF_A_SERVER JOBS HOURS".into());
     };
-    let (jobs, hours): (u64, u64) = (jobs.parse()?, hours.parse()?);
+    let jobs: u64 = jobs.parse()?;
+    let hours: u64 = hours.parse()?;
     let (settings, _) = Settings::load(Some(Path::new(config)))?;
     let store: Box<dyn MetaDataDao> = match settings.store {
         StoreKind::ZooKeeper(options) => Box::new(ZooKeeperStore::open(options)?),

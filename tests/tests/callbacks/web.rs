@@ -59,7 +59,8 @@ impl WebServer {
         let port = listener.local_addr().unwrap().port();
         let tls = certificate.map(acceptor);
         let requests = Arc::<Requests>::default();
-        let (respond, recorded): (Arc<Respond>, _) = (Arc::new(respond), Arc::clone(&requests));
+        let respond: Arc<Respond> = Arc::new(respond);
+        let recorded = Arc::clone(&requests);
         let mut task = JoinSet::new();
         task.spawn(async move {
             let mut connections = JoinSet::new();

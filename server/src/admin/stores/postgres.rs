@@ -197,7 +197,8 @@ async fn old_snapshot(connection: &PlainConnection) -> anyhow::Result<Option<War
     let Some(row) = rows.map_err(|error| connection.failure(&error))?.pop() else {
         return Ok(None);
     };
-    let (age, holder): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
+    let age: i32 = row.try_get(0)?;
+    let holder: &str = row.try_get(1)?;
     Ok(Some(Warning {
         problem: format!(
             "{holder} of PostgreSQL holds a snapshot that is {age} transactions old, so the store \

@@ -98,7 +98,8 @@ pub async fn read_once(
         .await
     {
         Ok(Some(row)) => {
-            let (value, modified): (String, i64) = (row.try_get(0)?, row.try_get(1)?);
+            let value: String = row.try_get(0)?;
+            let modified: i64 = row.try_get(1)?;
             Ok(Some((value.into(), Stamp(modified.unsigned_abs()))))
         }
         Err(error) if error.code() != Some(&SqlState::UNDEFINED_TABLE) => {
