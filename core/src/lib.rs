@@ -5,7 +5,8 @@
 //! sockets, clocks, threads or randomness, so production, simulation and tests drive the same code,
 //! and equal inputs give equal outputs. `doyen-runtime` drives it over TCP and a real store.
 //!
-//! Comments cite the protocol's rules, such as S5, from the book's chapter on internals.
+//! Comments cite the protocol's rules, such as S5. Each is defined in the module that implements it,
+//! and the book lists them all. A † marks a rule without which the checked model breaks a promise.
 //!
 //! # Three nodes and a take-over
 //!

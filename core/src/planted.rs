@@ -2,6 +2,9 @@
 //!
 //! They exist only with the feature `planted`, which no release has; without it the compiler removes
 //! each `planted!` statement. At most one is planted at a time, for the thread that runs the trial.
+//!
+//! Patches would go stale and need one build each, a switch at run time would ship the bugs, and
+//! random mutants take too long for every commit.
 
 /// Plants a bug as one statement. The code around it is correct without that statement.
 ///

@@ -1,5 +1,22 @@
 //! Keeps the cached cluster records current. They are read at every change and every half second; that
 //! read also covers lost events (rule B1) and shows that an idle node has the store (rule S7).
+//!
+//! # Rules
+//!
+//! **B1** A watch reports changes, carries no data and may be lost, so a process reads everything
+//! again after a reconnect. A read that was in flight during the reader's own commit may be older
+//! than that commit, so the reader drops its result and repeats it. A lower generation or epoch is
+//! never adopted (F9). Terminal records never change, except that a job's record gains the report
+//! of its callback (K5).
+//!
+//! An event that probably reports nothing new is an *echo*. A driver postpones the read after an
+//! echo by a second, so it reads a short job only once. A gateway watches a record before it writes
+//! it, and takes the first event for the echo of that write. It reads on any further event, or
+//! after half a `store-timeout`, so a lost or merged echo delays its answer by no more than that.
+//!
+//! **F7** A peer of another cluster or store is refused, and both sides log both values. Only its
+//! own store can stop a server: a member whose `cluster` record vanished or changed its id exits
+//! with 75.
 
 use crate::cluster::seal::{Seal, with_owners};
 use crate::cluster::state::{Purpose, Records, State};

@@ -1,4 +1,7 @@
 //! When gossip is sent: to every connected member soon after a change, else to one each second.
+//!
+//! A `Gossip` message carries the full state: roster, statuses, seen set, version, reachability and
+//! tombstones. After a change it is sent at most every 20 ms. This suits up to 16 servers.
 
 use super::membership::Membership;
 use super::state::State;

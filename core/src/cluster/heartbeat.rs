@@ -1,5 +1,17 @@
 //! Outgoing heartbeats: their content, targets and intervals (rules R3, S6, S7). The runtime's
 //! heartbeat thread repeats the latest plan, and stops when it is not renewed.
+//!
+//! # Rules
+//!
+//! **S7** *Lost store.* A heartbeat carries the age of its sender's last successful store
+//! operation, and an idle server probes the store every 500 ms. If the holder has had no success
+//! for `store-unreachable-after` (700 ms) while another server has the store, it marks its
+//! heartbeats `vacant`, until it has the store again or reads another epoch. The mark only triggers
+//! an immediate challenge, since a delayed heartbeat may be out of date.
+//!
+//! The other server's success must be later than the holder's by `store-unreachable-after`, plus
+//! the 400 ms that a heartbeat may be old. So an outage for all servers does not move the
+//! singleton.
 
 use super::downing::joiners::Joiners;
 use super::reachability::detector::Detector;

@@ -1,5 +1,15 @@
 //! The parts of the cluster, composed: messages, link events and changed records go to the parts that
 //! they concern.
+//!
+//! # Rules
+//!
+//! **R6** No server goes down before the next generation is committed. A member exits with 75 only
+//! after reading, behind a barrier, a later roster without itself (or under F7). It answers its
+//! pending requests with 503 and leaves their records open. A starting server joins instead, a
+//! leaving one exits with 0, and drivers are exempt.
+//!
+//! **R8** A request (a context operation, a job or a binary) that a server wrote while it was being
+//! downed may still be accepted. None is decided under that server's authority.
 
 use super::downing::roster::{RosterKeeper, free_slots, replaces};
 use super::follower::Follower;

@@ -1,8 +1,15 @@
 //! Seals a cluster whose store went back (rule F10).
 //!
-//! The store would count its versions again, so fences that were lost would become valid. A seal
-//! deletes the records that fences name: `singleton`, then every `owner`. Nothing creates them again
-//! under this cluster's id.
+//! # Rules
+//!
+//! **F10** A store that went back would count its versions again, so fences that were lost would
+//! become valid. A server that sees this *seals* the cluster: it deletes `singleton`, guarded by
+//! the older version that it read, and then every `owner`. These are the records that fences name,
+//! and nothing creates them again under this cluster's id.
+//!
+//! A member of a damaged cluster exits with 75, after its seal or after trying for 5 s. Any other
+//! server neither joins nor bootstraps, answers from no record, and says why. A driver that sees
+//! the store go back tries once to delete `singleton`; a relay refuses that.
 
 use super::state::{Purpose, State};
 use crate::planted::planted;

@@ -1,4 +1,13 @@
 //! The interface between a node and the application that runs on it.
+//!
+//! # Rules
+//!
+//! **W1** A writer whose fence has failed confirms that by a read behind a barrier, and then gives
+//! up its role. A singleton holder steps down and keeps serving requests. A driver stops its engine
+//! and exits. After any other failed guard, the writer reads again and decides again.
+//!
+//! **W2** † Every deciding write of the singleton holder is fenced on the record `singleton`. Every
+//! write of a driver is fenced on `owner/<context>`.
 
 use super::pending::Pending;
 use super::protocol::Protocol;

@@ -1,4 +1,8 @@
 //! A node's view of the cluster, and whether it is ready for requests.
+//!
+//! # Rules
+//!
+//! **F8** A server that is not a member accepts no writes, marks its reads stale and is not ready.
 
 use super::downing::roster::leader;
 use super::heartbeat::others_have_store;

@@ -1,5 +1,20 @@
 //! The latest writes of the cluster's records that a server has seen, and the damage that a read
 //! shows against them (rule F9).
+//!
+//! # Rules
+//!
+//! **F9** A server keeps a *watermark*, also across restarts: the version and transaction of the
+//! latest write that it has seen of each of the cluster's five records. The cluster is *damaged* in
+//! two cases:
+//!
+//! - The store went back: a read lacks one of those writes, or shows a cluster that a repair has
+//!   replaced.
+//! - One of the records is missing. A missing `cluster` counts only if other records of a cluster
+//!   remain; an empty store gets a new cluster (F3).
+//!
+//! A starting server forgets those writes if the store heartbeat is past its watermark, because the
+//! site has then moved on without it. A driver exits if it reads its jobs together with a driver
+//! status that lacks one of its own writes.
 
 use crate::identity::ClusterId;
 use crate::records::cluster::ClusterRecord;

@@ -7,6 +7,11 @@
 //! Unlike in Akka, the roster decides who is a member. So a member that only one of two states
 //! contains is dropped only for a tombstone, not for being `Down` or `Exiting`, which would make
 //! merging depend on its order.
+//!
+//! Akka's merge can also depend on the order of arrival once clocks are pruned. Here states are
+//! compared by content, at most 256 tombstones are kept, and property tests check the laws. Without
+//! any gossip there would be no convergence, and no reachability for pairs that exchange no
+//! heartbeats.
 
 mod member;
 mod positions;

@@ -3,6 +3,15 @@
 //!
 //! A request of a former holder does no harm. A launch names a recorded intent, and a driver that
 //! comes too late exits (E2). A kill names one process (E5).
+//!
+//! # Rules
+//!
+//! **E1** The server named in the intent launches `doyen driver` on its own host, detached: in its
+//! own session, with output to files and no pipe to the server.
+//!
+//! **E5** A kill names the intent and uses a pidfd, which is opened *before* the process's mark
+//! (E3) is verified. For a driver, the boot id, PID namespace and start time are verified too.
+//! Nothing is killed by name, by bare pid or from another host.
 
 use super::purpose::NodeHandle;
 use crate::identity::{ContextId, Identity, Incarnation};

@@ -1,5 +1,13 @@
 //! The compilation of the engine's JVM part, which does not count against a start's timeout (rule
 //! E16).
+//!
+//! # Rules
+//!
+//! **E16** While a driver waits for the compilation of the JVM part, its status says `compiling`.
+//! In cluster mode the holder's launch reports the same. The timeout of the start or launch counts
+//! from the end of that wait, which lasts at most 10 minutes. The compiler belongs to no attempt:
+//! it has its own session and no mark (E3). It holds the lock of its folder, and is killed after 10
+//! minutes. A lock that is held for longer, or for 10 s without a compiler, is replaced.
 
 use crate::records::job::JobError;
 use crate::time::Time;

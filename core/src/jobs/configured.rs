@@ -1,7 +1,11 @@
 //! The start of a context that the configuration names (rule C11).
 //!
-//! Every server asks for it. The holder admits one context of a name (C3), so it is started once for
-//! the cluster.
+//! # Rules
+//!
+//! **C11** Every server that has joined asks for each context of `spark.contexts`. The holder
+//! admits one context of a name (C3), so it is started once for the cluster. A server asks again
+//! every second until the context is created, exists, has failed, or is refused for its settings or
+//! for a limit of the cluster. While all servers are drained, it asks every 5 s.
 
 use crate::jobs::task::{Reply, Step, Task};
 use crate::output::Answer;

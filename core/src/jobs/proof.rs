@@ -2,6 +2,26 @@
 //!
 //! The server collects the [`Evidence`]. Evidence that is missing, hidden or from another namespace
 //! proves nothing, and leaves the decision to the lease.
+//!
+//! # Rules
+//!
+//! **E3** A driver signs the context's lock file with its incarnation. Driver, keeper, JVM and
+//! executables hold that lock. Other processes need not, but all carry the attempt's *mark* in
+//! their environment. The `owner` record names the driver's machine, boot and PID namespace. A
+//! server proves the driver's death only if the lock that *this* driver signed is free, and one of
+//! these holds:
+//!
+//! - The driver ran in the server's own PID namespace, and noted a clean end (E4), or no process
+//!   there carries the mark or is in the driver's session.
+//! - It ran in another container of this kernel, whose main process was a server of the same data
+//!   directory and has exited. Such a server holds a lock under `containers/`.
+//! - It ran on a machine with this one's id and name, in another boot, and not in a container.
+//!
+//! A lock file that is missing, unreadable or signed only by others proves nothing. Drivers of
+//! 0.2.0 and earlier do not sign: their free lock counts only outside containers, on a host with
+//! their machine id and name. The holder asks for this check every 5 s while a driver is
+//! disconnected, or every second if it has a lease. It begins at most 64 checks in 100 ms, and
+//! further ones wait in turn.
 
 use crate::input::Verdict;
 

@@ -1,5 +1,14 @@
 //! The steps around the gateway's write of a job (rule K1): its callback is stored first, and what
 //! a job that was not taken leaves behind is removed afterwards.
+//!
+//! # Rules
+//!
+//! **K1** A callback's record is committed before its job is submitted; if that fails for
+//! `operation-timeout`, the submission is refused. If the job is not taken, or the answer names
+//! another request's job (C5), the server deletes the job's stored configuration. It also deletes
+//! the callback's record, or adds the error of a failed validation to it, and tries that for
+//! `short-timeout`. After an `unknown` answer both stay. A record that has had no job for an hour
+//! is deleted, guarded by the absence of the job's records.
 
 use crate::identity::JobId;
 use crate::input::NewJob;

@@ -5,7 +5,52 @@
 //! | waiting, in the flow of its user and class | it gets a seat, is refused, or its client leaves |
 //! | seated | it is answered, or has had time for [`SEAT_ROUND_TRIPS`] store operations |
 //!
-//! A request that outlasts its seat waits for a job or a context, which costs the store little.
+//! # Rules
+//!
+//! **A2** A request takes a *seat* before its server reads or writes anything for it. The seats are
+//! a limit (A1) with a target of 160 ms. A seat is free again with the answer, or after eight
+//! response times of the store. A request that takes longer waits for a job or a context, which
+//! costs the store little.
+//!
+//! **A3** Requests without a seat wait in one *flow* for each user and class. The classes are
+//! stops, reads, Livy's reads, and writes. A free seat goes to the flow that holds the fewest. Four
+//! seats beyond the limit are reserved for flows that hold less than four seats or less than an
+//! equal share, and four more for such flows of stops.
+//!
+//! **A4** A request is refused on arrival if its flow has had a queue for a second, and at that
+//! flow's rate the request would wait for more than 2 s. While a flow has such refusals, 400 ms
+//! replaces the 2 s. From the fourth refusal on, its requests that have waited for 500 ms are
+//! refused too. Any request is refused after 4 s. A9 and A10 lengthen the second and the 4 s.
+//!
+//! When 1,024 requests wait, the longest flow loses its newest. A request whose client has gone
+//! leaves the queue, unless a part of its body is still unread, which hides the end of the
+//! connection.
+//!
+//! The HTTP layer does two more things, which are not simulated. A user's polls of Livy's objects
+//! enter their flow one at a time, and again after a refusal, until their deadline. A synchronous
+//! job without a callback is dropped if its client has gone and the reads before its first write
+//! have taken a second.
+//!
+//! **A5** A store that has responded to nothing for `store-timeout` is unavailable, not overloaded.
+//! A read without a seat then gets a stale answer (B3) at once, or waits for `short-timeout` if
+//! there is none. Livy's requests wait until their deadline, and others for `operation-timeout`.
+//! During the outage a flow with four seats gets no more, because a paused store later works off
+//! every retry.
+//!
+//! When the store is back, the requests that waited get the seats that their flow's newer requests
+//! leave. If a client of the flow has hung up, the newest go first. Those that get no seat in time
+//! fail as in the outage, or as overloaded after 4 s if their flow floods the server.
+//!
+//! **A10** The queue of a flow without refusals is a *stall*, not a flood, in two cases. None of
+//! its requests is refused on arrival, and they wait four times as long.
+//!
+//! | case | once a waiting client has hung up |
+//! | --- | --- |
+//! | Over the oldest one's wait, or its newer half, requests have arrived at no more than twice a rate that the server has kept up with for their class within `operation-timeout`. | it holds while 256 seats would carry that rate, until the store is *full*: a second decrease has shortened responses while it was congested |
+//! | The server is not overloaded, and has seen a new epoch within 12 s, or an interruption within 4 s: a quick failure of a store operation, or no response for 400 ms beyond the baseline, before any flow had a delay of a second. | it ends |
+//!
+//! While a stall has a delay of 500 ms and the store is not known to be full, seats below their
+//! target grow by at least a fifth in a round, which soon shows whether it is.
 
 use super::flow::{Class, EntryId, Flow};
 use super::limit::{Access, Limit, MAX, Scope, Target};

@@ -1,7 +1,32 @@
 //! The part of the store's response time that load does not cause (rule A9).
 //!
-//! In a full store, response time is proportional to concurrency (Little's law). So a response time
-//! that stays level while concurrency changes by half is distance, or the time of a flush.
+//! # Rules
+//!
+//! **A9** The *baseline* is the response time without load. In a full store, response time is
+//! proportional to concurrency (Little's law), so a time that does not follow concurrency is
+//! distance or the time of a flush. A time is *level* while it stays within an eighth, and its
+//! jitter, for three rounds or more.
+//!
+//! | evidence | conclusion |
+//! | --- | --- |
+//! | the first response, or a round that is faster than the baseline | that is the baseline |
+//! | a level time while what is in use changes eightfold | that is the baseline |
+//! | a level time for 1.6 s while what is in use changes by half, or is at most 4 | that is the baseline |
+//! | a decrease has shortened no response, and the baseline has risen | the decrease is undone |
+//! | a decrease has shortened responses by an eighth | the store is *congested* for 20 rounds, and a level needs 3.2 s |
+//!
+//! A store is *distant* for a limit if the baseline is above half of its target. Then:
+//!
+//! | | seats | window |
+//! | --- | --- | --- |
+//! | the target is the baseline, plus about this share of the time left until the timeout | 1/5 | 1/2 |
+//! | growth in a round; while congested | 1/5; 1/25 | 1/2; 1/4 |
+//! | a decrease, which empties the queue and so corrects a baseline that is too long | 3/8 | 3/8, to 32 at least |
+//!
+//! Waiting requests then fill the seats over up to four baselines, not at once. The waits of A4 are
+//! up to twelve baselines longer, so that the limit has time to grow. They are not longer if the
+//! store is congested, the server has just refused a request, or the queue has been losing clients
+//! for twice that time.
 
 use super::limit::MIN;
 use crate::planted::planted;

@@ -1,4 +1,16 @@
 //! A concurrency limit that follows the store's response time (rules A1, A9).
+//!
+//! # Rules
+//!
+//! **A1** A *limit* lies between 4 and 256, and starts at 32. It is adjusted once in a *round*: its
+//! target time, or the baseline (A9) if that is longer. Reads and commits are judged separately,
+//! each by its mean response time less the part that jitter explains. The worse of the two counts.
+//!
+//! | the round | the limit |
+//! | --- | --- |
+//! | is above the target, or has more than one timeout for eight responses | falls by a quarter, unless so little is in use that the delay has another cause |
+//! | is below the target, and something waits for the limit | grows, the faster the further below it is |
+//! | is below the target, and nothing waits | returns towards 32 |
 
 use super::baseline::{Baseline, Estimate};
 use crate::time::Time;

@@ -1,4 +1,13 @@
 //! Limits the store operations that one process has in flight (rule A6).
+//!
+//! # Rules
+//!
+//! **A6** The store operations of gateway and supervisor pass a *window*, a limit with a target of
+//! 400 ms. Kills go first, then what completes accepted work, then new work. `store-timeout` counts
+//! from sending. A waiting operation fails unsent during an outage, in a new epoch, or after four
+//! timeouts. A driver has a window for its commits about jobs, in which their ends go first. Store
+//! heartbeats, challenges, membership and leases pass no window, and overtake the commits that wait
+//! in the client of ZooKeeper or PostgreSQL.
 
 use super::limit::{Access, Limit, Scope, Target};
 use crate::input::Ticket;

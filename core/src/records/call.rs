@@ -1,4 +1,15 @@
 //! Requests that change contexts ("calls"), and idempotency keys (rules C).
+//!
+//! # Rules
+//!
+//! **C5** An idempotency key is created with its operation or job, and holds a digest of the
+//! request. A different request with the same key gets 422. The key is kept until 24 h after the
+//! operation or job ends, but a refusal or expiry deletes it in the same transaction. If a job
+//! expires before its key, its record stays without its content, and a repeated request gets 410.
+//!
+//! A write with an unknown outcome can still arrive once its key is free. So a request that has
+//! made such a write gets 503 `unknown` where it would otherwise get 422, the refusal of the
+//! request that had the key, or the id of that request's unacknowledged job.
 
 use crate::identity::{CallId, ContextId, JobId};
 use crate::records::Rest;

@@ -1,4 +1,16 @@
 //! Contexts, their owning drivers, and the drivers' statuses (rules E).
+//!
+//! Only the holder writes `context/<id>`, and the driver reports through its status,
+//! `life/<context>`. With one record, each writer would need guards against the other, and a
+//! driver's store heartbeats would invalidate the holder's decisions. Deriving the state on each
+//! read would cost three records for each context in every list. As a result, a context becomes
+//! `RUNNING` only while there is a holder.
+//!
+//! # Rules
+//!
+//! **W5** An intent precedes its effect: a launch or stop is recorded with a number, then
+//! performed, then confirmed. The effect carries that number. An intent is superseded under its
+//! record's version, and the end of an attempt raises the number.
 
 use crate::identity::{ContextId, Identity, Incarnation};
 use crate::records::Rest;

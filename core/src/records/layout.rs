@@ -1,4 +1,50 @@
 //! The key of each record in the store (rule W3).
+//!
+//! ZooKeeper lists a folder only as a whole, so no folder may grow with history. Ids are UUIDv7,
+//! and a terminal record is filed under the hour in its id, so the id alone gives the key. Filing
+//! by day would give folders 24 times as large, and filing by end time would lose that lookup. Live
+//! jobs have one folder for each context, so that a driver watches only its own. A job moves when
+//! it ends, so readers check both places.
+//!
+//! All records except `cluster`, `usage` and `history` are stored under the cluster's id.
+//!
+//! | record | content | written by |
+//! | --- | --- | --- |
+//! | `cluster` | cluster id, secret, roster (generation and members by age) | a server that bootstraps, admits, downs or leaves |
+//! | `singleton` | epoch, holder | a server that bootstraps, hands over or takes over |
+//! | `pulse` | the holder's store heartbeat: epoch, counter | the holder |
+//! | `challenge` | epoch, challenger | a server that suspects the holder |
+//! | `split` | generation, writer, the members connected to it | a side that is not preferred, or that answers a lower one (R9) |
+//! | `call/<id>`, then `settled/<hour>/<id>` | a context operation: route, key, deadline, progress | the gateway, then the holder |
+//! | `key/<2 digits>/<digest>` | an idempotency key: its operation or job, a digest of the request | the writer of that operation or job |
+//! | `context/<id>`, then `ended/<hour>/<id>` | settings, state, numbered intent, error, the driver declared lost | the holder |
+//! | `context-grants/<context>` | the grants of a context, and its owner after a transfer; deleted after its end (with an owner, after its history), when another context is first shared | any server |
+//! | `binary-deletions` | nothing; each deletion of a binary writes it, and each change of a binary is guarded by it, so that none hits a new binary of the same name | any server |
+//! | `uploads/<user>` | the files that a user has uploaded for applications in the last day | any server |
+//! | `context-name/<name>`, `context-last/<name>` | the live and the last context of a name | the holder |
+//! | `owner/<context>` | intent number; the driver's incarnation, host, boot id, pid and start time | the holder creates and clears it, the driver takes it |
+//! | `life/<context>` | driver status and store heartbeat | the holder creates it, then the driver |
+//! | `silent-drivers` | epoch, holder; the attempts whose driver is silent, and since when | the holder |
+//! | `job/<context>/<id>`, then `done/<hour>/<id>` | binaries, configuration, state, error, result | a server, the driver, the holder |
+//! | `job-context/<hour>/<id>` | the job's context, for lookup by id | with the job |
+//! | `long-lived/<hour of the end>/<id>` | the key of a record that ended over four hours after the hour of its id, so that lists and cleanup find it | with that record |
+//! | `imported/<2 digits>/<id>` | the key of an imported job, which lies under a name made from its start time, since its id is random | `doyen import`, with that job |
+//! | `observe/<2 digits>/<id>-log` | a job's or context's log: its segments in the binary store, and its newest bytes | the driver |
+//! | `observe/<2 digits>/<context>-progress`, `-objects` | the progress of running jobs; named objects, and those to drop | the driver; a server adds names to drop |
+//! | `observe/in/login-<user's hash>-<slot>`, `login-readers` | a browser's encrypted tokens; the servers that read such records | any server |
+//! | `observe/<2 digits>/<context>-connect` | the port on which the driver accepts Spark Connect gateways | the driver |
+//! | `quota/<resource>/<digest>` | the guard of a user's or role's quota: an upper bound of the use, a role's members | any server, with what it admits |
+//! | `token/<hash>`, `token-changes` | a token's user, rights, expiry and revocation; nothing, but each change of a token writes it | any server |
+//! | `token-files` | a digest of each server's token file | each server its own |
+//! | `binary/<name>` | versions: hash, type, time | any server |
+//! | `data/<upload time>`, `data-index` | a data file's name, object, size and owner; the number of files and the last upload time | any server |
+//! | `callback/<job>` | a pending callback: URL, attempts, when the next is due, who has claimed it | any server |
+//! | `drains` | the drained servers with their deadlines, the holder that has confirmed them, and the servers with a broken disk | any server; the holder confirms |
+//! | `livy-counter/<kind>`, `livy-name/<kind>/<name>` | the next number and the totals of batches or of sessions; the number that has a name | any server |
+//! | `livy-batch/<number>`, `livy-session/<number>` | owner, context, the job to submit or the last one, timeouts, the end | any server |
+//! | `livy-statement/<session>/<number>` | the job of a statement, as it was posted | any server |
+//! | `usage` | the size of the store (O6) | the holder |
+//! | `history` | the store's losses that the site has dealt with, and its timeline (F12, F13) | any server |
 
 use crate::identity::{CallId, ClusterId, ContextId, JobId, hour_of};
 use crate::records::kind::RecordKind;

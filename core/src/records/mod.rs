@@ -1,7 +1,14 @@
 //! The stored format: every kind of record, and its key.
 //!
-//! Records are JSON and keep unknown fields (rule W7), so what a newer release wrote survives a
-//! write by an older one. [`cluster`] and [`singleton`] belong to the cluster, the others to jobs.
+//! Records are JSON. [`cluster`] and [`singleton`] belong to the cluster, the others to jobs.
+//! [`layout`] lists them all.
+//!
+//! # Rules
+//!
+//! **W7** A record keeps its unknown fields, so what a newer release wrote survives a write by an
+//! older one. A release reads and writes the records of the two before it, and a migration only
+//! adds while an older process may be running. If a field that this release knows is damaged, such
+//! as a lease, its record is unreadable. The field never counts as absent.
 
 pub mod call;
 pub mod callback;

@@ -1,19 +1,29 @@
 //! Finds the objects of the binary store that no record refers to, which a sweep may delete. No
 //! I/O.
 //!
-//! An object is stored before the record that refers to it, and a job that was submitted while its
-//! binary was being deleted refers to an object that the binary's record has just dropped. So an
-//! object is deleted only if it is older than [`UNNAMED_AFTER`] (every upload of the same content
-//! resets its age), and two scans of all records, [`LOOK_AGAIN_AFTER`] apart, find no reference to
-//! it. No submission takes that long.
+//! A job that was submitted while its binary was being deleted refers to an object that the
+//! binary's record has just dropped. So one search is not enough: see [`UNNAMED_AFTER`] and
+//! [`LOOK_AGAIN_AFTER`].
 //!
-//! | object | referred to by |
+//! # Rules
+//!
+//! **O4** Once a day the singleton holder *sweeps* the binary store. It deletes an object that was
+//! last stored over a day ago, if two searches of the records, an hour apart, find no reference to
+//! it, and it was not stored again in between. Every upload of the same content resets an object's
+//! age. A record that cannot be read postpones the round. This assumes that no request takes an
+//! hour from choosing an object to recording it, and that no deletion takes a day to reach the
+//! store.
+//!
+//! | object | stays while it is named by |
 //! |---|---|
-//! | the hash of a binary | versions of binaries, class paths of unfinished jobs and contexts |
-//! | `<hash>-config-<job>`, `<hash>-result-<job>`, formerly without the hash | the job until it ends, then its record |
-//! | `rows-<job>_<run>_<piece>` | the job until it ends, then its result |
+//! | the content of a binary, under its hash | one of the binary's last 50 versions, or the class path of an unfinished job or context |
+//! | `<hash>-config-<job>`, `<hash>-result-<job>`, formerly without the hash | the job until it ends, then its terminal record |
+//! | `rows-<job>_<run>_<piece>`, and their index | the job until it ends, then its result |
 //! | `settings-<context>` | the context's record, ended or not |
-//! | anything else | not ours, and never a suspect |
+//! | the content of a data file | the file |
+//! | a segment of a log | the log |
+//!
+//! An object with any other name is not Doyen's, and is never deleted.
 
 use crate::identity::{ContextId, JobId};
 use crate::records::job::{BinaryRecord, JobRecord, Payload};

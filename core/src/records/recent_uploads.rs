@@ -1,6 +1,16 @@
 //! The content that a quota's users have uploaded in the last day (Q10).
 //!
-//! The sweep keeps an object for a day after its upload, whether or not a record still names it.
+//! # Rules
+//!
+//! **Q10** The sweep keeps an object for a day after its upload, whether or not a record still
+//! names it (O4). So the record of a quota of bytes also lists the binaries and applications' files
+//! that were admitted in the last day, rounded up to the hour. It lists the newest 64 by their
+//! object, and sums the others by the hour. New content and these together must fit into twice the
+//! limit. Content is not new if the record names it, or if a count finds it among the user's.
+//!
+//! A count for a new version of a binary subtracts the version that it replaces, unless that
+//! version's uploader has the content elsewhere. The transaction is guarded by the binary's
+//! version.
 
 use super::orphans::UNNAMED_AFTER;
 use crate::time::Stamp;

@@ -1,4 +1,8 @@
 //! The store's availability and time, judged by the outcomes of this process's operations.
+//!
+//! The store timestamps each commit, and these timestamps may be wrong. One that steps back only
+//! delays decisions. A jump of more than five seconds is believed only after a second response
+//! confirms it.
 
 use super::transaction::{CommitOutcome, ReadOutcome};
 use crate::planted::planted;

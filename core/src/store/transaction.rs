@@ -1,4 +1,30 @@
 //! Transactions and queries as data: what any backend must carry out (rules W).
+//!
+//! # Rules
+//!
+//! **W3** Every decision, even a refusal, is guarded by the version or absence of every record that
+//! it was based on. A record's versions start again when it is deleted and recreated. Therefore
+//! `singleton`, `pulse`, `challenge`, `split`, `owner` and `life` are never deleted while their
+//! cluster or context exists, except by a seal (F10). A guard on a record that can be deleted is
+//! paired with a guard on its operation or context.
+//!
+//! **W4** Every transaction has an id, which is stored in each record that it writes. After an
+//! unknown outcome the writer reads the record. If it finds its own id, the transaction was
+//! committed. Otherwise it decides again from the content; for example, a driver that finds itself
+//! as the owner has succeeded. Nothing is retried blindly.
+//!
+//! **W6** A transaction has at most 256 KiB and 128 operations, in every store. This is checked
+//! before it is sent.
+//!
+//! **B2** A *barrier* is a round trip to the store that starts after the request to read has
+//! arrived. A read behind it sees every write that was acknowledged before that request. Reads that
+//! wait together share one barrier, and equal reads of folders also share their result. A read
+//! waits at most 150 ms for that, and joins only a read that has not been sent.
+//!
+//! A ZooKeeper ensemble needs `leaderServes=no` for this. Its leader treats a `sync` of its own
+//! clients as a read, so for under a millisecond it can miss a write that a follower has
+//! acknowledged. A transaction as the barrier would avoid that, but cost a quorum write for each
+//! round of reads. Decisions rely on guards, never on barriers.
 
 use super::content::Content;
 use super::key::Key;

@@ -7,6 +7,10 @@
 //! The book's pages "Schedule format" and "Suite format" are generated from the comments of the
 //! types here, by `tests/tests/reference/schedule.rs`. Write those comments for somebody who edits
 //! a file.
+//!
+//! People read, edit, diff and keep schedules, so they are TOML in one canonical form. HOCON files
+//! are not self-contained, JSON has no multi-line text, YAML is fragile in review, and a program
+//! cannot shrink a Rust test. TOML limits seeds to 2⁶³ − 1.
 
 pub mod check;
 pub(crate) mod coverage_point;

@@ -73,7 +73,7 @@ enum Verb {
     },
     /// Build a tarball and a Debian package into target/package.
     Package(package::Options),
-    /// Check dependency directions, rules of style, and the commands and paths in the docs.
+    /// Check dependency directions, rules of style, and the commands, paths and rules in the docs.
     Tidy,
     /// Check that the public Rust items of every release are unchanged.
     Api(api::Options),

@@ -1,15 +1,25 @@
 //! Which side of a partition goes first when several try to replace the roster (rule R9).
 //!
-//! Sides are ranked, and learn of each other through announcements in the record `split`. A side that
-//! is not preferred gives a higher one time to act, in two ways:
+//! # Rules
 //!
-//! | it waits | for | but, counted from the contest's start in time with the store, not beyond |
-//! |---|---|---|
-//! | to announce, while `split` names a higher side: it *yields* | one grace period from that read | four grace periods, and one `downing-delay` for each member outside the side |
-//! | to replace the roster, after an outage of the store | one grace period from its end | three grace periods |
+//! **R9** Sides are ranked: preferred ones first, then by size. Each server ranks the side in
+//! `split` by its own strategy. A *grace period* is `unreachable-after` plus `downing-delay` (7 s):
+//! long enough for a side that has just resumed to learn who is reachable, and to act. This rule
+//! decides only which side survives; safety rests on R1.
 //!
-//! A *grace period* is `unreachable-after` + `downing-delay` (7 s): long enough for a side that has just
-//! resumed to learn who is reachable, and to act.
+//! - A server that reads a lower side's announcement and cannot replace the roster yet, as after a
+//!   pause, *answers* at once with its own announcement. That does not restart its wait.
+//! - A side that is not preferred *yields* while `split` names a higher one, for one grace period
+//!   from reading it. Then it announces itself again. † Its roster change is also guarded by
+//!   `split`, so an answer counts even if it has not been read.
+//! - A side that has lost rank since its announcement announces itself again.
+//! - A side that is not preferred writes no roster during a store outage, nor for one grace period
+//!   after an outage or a new session, so that higher sides can reconnect. It stops waiting when an
+//!   announcement shows that there is no higher side.
+//! - All these waits are limited. The limits count from the first announcement, and only while the
+//!   store responds. Waits for outages end after three grace periods. Yielding and its guard end
+//!   after four, plus one `downing-delay` for each member outside the side, so that the largest
+//!   side stops yielding first.
 
 use super::{is_preferred, members_among};
 use crate::cluster::state::State;

@@ -39,6 +39,30 @@
 //! | 5 s | `Unstable` | `Unstable` |
 //! | 25 s | replace the roster: `Connected` | `Announcing`; reads that roster, and stops |
 //! | 27 s | | had B and C crashed instead: replaces the roster |
+//!
+//! # Rules
+//!
+//! **R4** A server's *side* is the members connected to it, so sides may overlap. When the side has
+//! been unchanged for `stable-after`, the server's own strategy says whether it is preferred,
+//! counting only members of the roster:
+//!
+//! | strategy | preferred |
+//! | --- | --- |
+//! | keep-oldest | the side of the oldest member; but if that member is alone against two or more and `down-if-alone` is on, the side of all others |
+//! | keep-majority | more than half of the members, or exactly half with the lowest address |
+//! | static-quorum | at least `quorum-size` members |
+//!
+//! No side may be preferred, or several, and every side tries in the end.
+//!
+//! - A preferred side replaces the roster with its members, as computed in the step that sends the
+//!   write.
+//! - Any other side first announces itself, waits for `downing-delay` after that commit, computes
+//!   its members again, and then replaces the roster. The announcement is void if the side was
+//!   connected to all members at any time since it was *sent*.
+//! - A server that has announced itself, or reads another's announcement for its generation, skips
+//!   `stable-after`. If it is not preferred, it still announces itself and waits. Its side must be
+//!   steady: unchanged for 3/4 of `downing-delay` and for one and a half heartbeat intervals,
+//!   because the members of one change come or go one by one.
 
 use super::contest::{Contest, Rank, Side};
 use crate::cluster::reachability::detector::UNNOTICED;

@@ -1,5 +1,33 @@
 //! Changes of the roster: admitting joiners, removing exiting members, and the writes of the
 //! split-brain resolver (rules F2, R).
+//!
+//! # Rules
+//!
+//! **F2** The leader admits a joiner by writing the next generation, guarded by the version of
+//! `cluster`. Only then is the joiner `Up`. The same write removes an older incarnation of its
+//! address.
+//!
+//! - The joiner must be connected to every member that the leader is connected to. Otherwise one
+//!   bad link would down two servers in turn, for ever.
+//! - † An incarnation is admitted at most once. A `Join` names the generation that its sender read,
+//!   and is valid only for that generation's successor. A late one is refused at once, and its
+//!   sender asks again as a new incarnation, without exiting.
+//! - The leader may be unable to write, so other members admit the joiner too. Each waits one
+//!   second for every older member that seems able to. It also requires the joiner to be connected
+//!   to every member that an older member can reach.
+//!
+//! **R1** † Every roster change raises the generation, guarded by the version of `cluster`, so a
+//! generation has at most one successor. Only F2 adds servers. No change waits for gossip
+//! convergence, so an unreachable member blocks neither joining nor leaving. An `Exiting` server is
+//! removed by the leader or by itself, whichever writes first, because the leader may be dead.
+//! Every change is also guarded by `singleton`, whose key contains the cluster's id: after a repair
+//! (F11), the version of `cluster` alone could match the record of another cluster.
+//!
+//! **R5** † Every change that removes a member is guarded by `cluster` and `singleton`. If it
+//! removes the holder, the same transaction gives the singleton to the writer (epoch + 1). A holder
+//! that removes itself gives it to the oldest remaining member.
+//!
+//! **R7** While the store does not respond, nobody decides and nobody goes down.
 
 use super::joiners::Joiners;
 use super::resolver::{Action, Resolver};

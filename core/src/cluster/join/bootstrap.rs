@@ -2,6 +2,29 @@
 //!
 //! The turns only prefer the first seed node. Safety rests on the guards: there is one `cluster`
 //! record, and only one transaction can create or replace it.
+//!
+//! # Rules
+//!
+//! **F3** If there is no `cluster` record, a seed node bootstraps the cluster: it creates
+//! `cluster`, `singleton` (epoch 1), `pulse`, `challenge` and `split` in one transaction. Seed node
+//! *i*, counted from 0, first waits for `seed-node-timeout` (5 s) plus *i* × `bootstrap-delay`
+//! (20 s). It skips `seed-node-timeout` if all other seed nodes report that they know of no
+//! cluster.
+//!
+//! **F4** If the record exists and no member answers, a server may bootstrap again once it has seen
+//! the holder's store heartbeat unchanged for `rebootstrap-after` (10 s). Seed nodes take turns as
+//! in F3, and then any other server may. One transaction replaces the roster with the writer (same
+//! id and secret, next generation), takes the singleton (next epoch) and advances the store
+//! heartbeat. † It is guarded by `cluster`, `singleton` and `pulse`.
+//!
+//! Only time in which the store responded counts, since an outage also stops the store heartbeat.
+//! An outage suspends the wait without restarting it. After the outage, the holder gets
+//! `rebootstrap-after` to reconnect. Once such delays add up to three times that, it gets only one
+//! interval of the store heartbeat and one store timeout (2.8 s).
+//!
+//! **F5** A server bootstraps again at once, under the same guards, if the roster is empty because
+//! the last server left gracefully, or if it holds only older incarnations of this server's
+//! address.
 
 use crate::cluster::state::State;
 use crate::identity::{Address, ClusterId};

@@ -8,6 +8,20 @@
 //! | is a member without the store for 5 s, or one that can neither write nor reach the holder | `ContactNack`: `Storeless` |
 //! | is no member, and knows of a cluster | `ContactNack`: `Joining` |
 //! | is no member, and knows of none | `ContactNack`: `Uninitialised` |
+//!
+//! # Rules
+//!
+//! **F1** A starting server reads `cluster`, and contacts the seed nodes and the roster's addresses
+//! every second. Once a member sends `ContactAck`, the server sends `Join`. It also sends that to
+//! members that answered `ContactNack`, because they must exchange heartbeats with it (F2). If it
+//! is not admitted within 10 s, it starts again as a new incarnation.
+//!
+//! Each connection starts with a handshake. It carries the cluster's name, the protocol version and
+//! the store's id and, once a cluster exists, its id and a proof of its secret.
+//!
+//! **F6** A server that cannot reach the store waits and reports this. It never bootstraps. Servers
+//! with different seed lists report that at their first contact, and the store still decides
+//! between them.
 
 use super::has_ended;
 use crate::cluster::state::State;

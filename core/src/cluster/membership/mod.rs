@@ -20,6 +20,12 @@
 //!
 //! The roster in the store decides which members are `Up`; gossip spreads it (rules R1, R2). No
 //! change waits for convergence. Gossip can delay a decision, but never makes one.
+//!
+//! # Rules
+//!
+//! **R2** The leader is the oldest member that is reachable and has the store, in a server's own
+//! view. Several leaders at once are harmless. Gossip carries the generation, and state of a lower
+//! generation is never merged. A member that is missing from the view counts as unreachable.
 
 use crate::gossip::{Gossip, MEMBERS_MAX, Relation};
 use crate::gossip::{Member, Status};

@@ -5,13 +5,28 @@
 //! | neighbours | its own heartbeats |
 //! | any other | whether a path joins it |
 //!
-//! A path begins with any member whose heartbeats with us work both ways, and continues over
-//! neighbours of which neither misses the other. So in a network partition no member of the far side
-//! counts as connected, even if all of its observers are on that side; and one broken link
-//! disconnects its ends only from each other.
+//! # Rules
 //!
-//! A side may consist of several arcs of the ring. They find each other because all members exchange
-//! heartbeats while the ring is broken.
+//! **R3** The servers form a ring. Each sends a heartbeat every second to its neighbours: all
+//! others, or five on each side if there are more than ten. The singleton holder sends one every
+//! 200 ms, to its neighbours and to the five oldest other servers, which also send theirs to the
+//! holder. A server without a heartbeat for `unreachable-after` (5 s) is unreachable.
+//!
+//! A heartbeat lists the servers whose heartbeats its sender receives. Two servers are *connected*
+//! if each receives the other's, and neighbours are connected only then. Any other member is also
+//! connected if a path leads to it. A path begins at a server whose heartbeats with us work both
+//! ways, and continues over neighbours of which neither misses the other, according to gossip or
+//! heartbeats. So in a network partition no member of the far side counts as connected, even if all
+//! of its observers are on that side, and one broken link disconnects its ends only from each
+//! other.
+//!
+//! - The ring is *broken* while a member is disconnected or reported unreachable. Then, and for
+//!   `unreachable-after` afterwards, a server sends heartbeats to all members, because one side of
+//!   a partition may consist of several arcs of the ring.
+//! - A server that gains a neighbour, or begins to send to all, downs nobody for
+//!   `unreachable-after`, so that the first heartbeats can arrive.
+//! - A member without the store also sends heartbeats to each server whose heartbeats show a later
+//!   generation or epoch, since that may be a new member.
 
 use super::detector::Detector;
 use super::neighbours::Neighbours;

@@ -15,10 +15,28 @@
 //! A candidate does not look for the answer, and a heartbeat does not end its wait. It claims anyway,
 //! and the store refuses the claim if the holder has answered.
 //!
-//! Before it acts on a suspicion or a proof, a candidate waits for `candidate-delay` (150 ms) for each
-//! older one that is able to succeed the holder (S8). Its challenges are `challenge-interval` (1 s)
-//! apart. It sends nothing without the store, once it is `Exiting`, or for 100 ms after a failed commit.
-//! A later epoch ends every state.
+//! A candidate sends nothing without the store, once it is `Exiting`, or for 100 ms after a failed
+//! commit. A later epoch ends every state.
+//!
+//! # Rules
+//!
+//! **S5** *Silence.* After `challenge-after` (700 ms) without the holder's heartbeat, a server
+//! writes `challenge`, † guarded by `singleton` and `pulse`. The holder must advance its store
+//! heartbeat for every change of `challenge` that it reads. After `challenge-timeout` the
+//! challenger takes over, † guarded by that same version of `pulse`. Only the five oldest other
+//! servers challenge on silence, each at most once in `challenge-interval` (1 s).
+//!
+//! A server whose own timers fire 250 ms late was paused, and does not count that time as the
+//! silence of others. After a pause of a second or more it restarts its timers, and downs nobody
+//! for `unreachable-after`. Members that were unreachable before the pause stay so; otherwise a
+//! busy host would never down a dead one. A timer that was already due at the last input is late
+//! only from that input on.
+//!
+//! **S6** *Hang.* A separate thread repeats the holder's last heartbeat, and stops if the state
+//! machine has not renewed it for 500 ms. The holder also advances its store heartbeat every 2 s. A
+//! server that sees it unchanged for `hung-after` (5 s) while the store responds challenges the
+//! holder, even if heartbeats arrive. An outage restarts that wait, up to four times `hung-after`
+//! in all.
 
 use super::succession::turn;
 use super::{RETRY, commit_move};

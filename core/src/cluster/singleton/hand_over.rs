@@ -11,6 +11,14 @@
 //!
 //! The successor is not asked, and sends no acknowledgement. It becomes the holder when it reads the
 //! record. If it is dead, the others take over from it as from any holder.
+//!
+//! # Rules
+//!
+//! **S3** *Hand-over.* A leaving holder turns readiness off and serves for `drain-delay` (2 s). It
+//! then gives the singleton, with the next epoch, to its first candidate that is not leaving, and
+//! leaves. All this happens within `shutdown-timeout` (10 s), without waiting for convergence. It
+//! never hands over to the same server in two epochs; otherwise two leaving servers could pass the
+//! singleton back and forth.
 
 use super::succession::candidates;
 use super::{Role, Singleton, commit_move};

@@ -31,6 +31,13 @@
 //!
 //! A take-over is a guess. A wrong one is refused, or moves the singleton needlessly. It never makes two
 //! holders, since the old holder's writes are fenced by its epoch (W2).
+//!
+//! # Rules
+//!
+//! **S1** The holder keeps the singleton while it is alive, is a member and can commit.
+//!
+//! **S2** † Hand-overs and take-overs are guarded by the versions of `singleton` and of a `cluster`
+//! record in which the new holder is a member.
 
 mod candidate;
 mod hand_over;

@@ -1,6 +1,17 @@
-//! Proofs of death that this server has acted on (rule S4). A member that sends a heartbeat after
-//! one was alive, perhaps behind a firewall that refuses connections. No proof counts against it
-//! again.
+//! Proofs of death that this server has acted on.
+//!
+//! # Rules
+//!
+//! **S4** *Proof of death.* A candidate takes over at once if its connection to the holder broke
+//! *and* the holder's host refuses a new one, or another incarnation answers there. Only a TCP
+//! reset is a refusal; no route, a filter and a timeout are silence. A refusal is dropped if the
+//! peer has connected since the dial began. A member that sends a heartbeat after a proof was
+//! alive, perhaps behind a firewall that refuses connections, so no proof counts against that
+//! incarnation again.
+//!
+//! Linux closes a dead process's highest descriptors first, so a server keeps its listener and its
+//! links to servers above those to its drivers. Linux does not promise that order. It was checked
+//! on 7.3, and only the speed of the proof depends on it.
 
 use crate::cluster::state::State;
 use crate::identity::Identity;

@@ -1,4 +1,10 @@
 //! The order in which members succeed the holder (rules S3, S8).
+//!
+//! # Rules
+//!
+//! **S8** The candidates are the live members that have the store, ordered by age. Before it acts
+//! on a suspicion or a proof, a candidate waits for `candidate-delay` (150 ms) for each older one.
+//! A `Leaving` server is a candidate only if there is no other, and an `Exiting` one never is.
 
 use crate::cluster::reachability::connectivity::Peers;
 use crate::cluster::state::State;

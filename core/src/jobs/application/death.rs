@@ -1,4 +1,25 @@
 //! Asks a cluster manager for proof of a driver's death, or for its kill (rule M3).
+//!
+//! # Rules
+//!
+//! **M3** A driver is proved dead 8 s after its manager reports that the *worker saw the JVM exit*;
+//! by then M2 and E4 have ended the rest. Nothing else that a manager says is proof:
+//!
+//! | the manager says | proof | why |
+//! | --- | --- | --- |
+//! | standalone: `FINISHED`, `FAILED`, `KILLED` | yes | the worker has reaped the process, or the driver was never placed |
+//! | standalone: `ERROR` | no | the master also says so of every driver on a worker that it cannot reach. Without a worker, a new master has dropped it, and it counts as missing from the list (M1) |
+//! | YARN: the first attempt's exit code from the NodeManager, or its answer that the container is gone | yes | the NodeManager has reaped the process |
+//! | YARN: that answer from a NodeManager that started after the launch, or the exit code 154 | no | containers outlive a crash of their NodeManager, and its successor may not find them |
+//! | YARN: an ended application without either, even one that shows no container | no | the ResourceManager ends an application before its JVM has exited, and also when it loses the node. ACLs hide the container |
+//! | Kubernetes: the driver's container is `terminated`, unless with the reason `ContainerStatusUnknown` or `Unknown` | yes | only the kubelet writes that; with these reasons it has not seen the exit |
+//! | Kubernetes: the pod is `Failed` without that | no | the control plane says so of pods on a lost node |
+//! | nothing: the tag is unknown, or no master answers | no | a new master forgets ended drivers, and lists running ones only as their workers return |
+//!
+//! If several applications carry the tag, all must have exited. Without proof the attempt ends by
+//! its lease (E7) or by timeout (E8). If a worker shares a server's host, E3 and E5 apply as well,
+//! because the JVM carries the attempt's mark. A launch that no driver has taken fails as soon as
+//! its application ends in any state: clearing the intent fences a driver that still comes (E2).
 
 use super::{Application, ManagerRequest, ManagerResponse, State};
 use crate::identity::Incarnation;

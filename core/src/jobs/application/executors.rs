@@ -11,6 +11,16 @@
 //! | executors that run | kill them | start unconfirmed |
 //! | executors that are ending; or the manager does not answer | wait | start unconfirmed |
 //! | only executors on lost hosts | start unconfirmed | start unconfirmed |
+//!
+//! # Rules
+//!
+//! **E14** Executors carry their attempt's tag (M1) from before Spark starts. On a standalone
+//! master and on YARN, the stored application id also finds them. Before a restart starts Spark,
+//! the executors of the context's lower intents are killed, and the start waits a limited time for
+//! their hosts' confirmation. The new driver does this in client mode. In cluster mode the
+//! launching server does it before it submits, since the executors may hold the cores that the
+//! driver needs. A late kill cannot hit a later attempt. If no attempt follows a lost driver, the
+//! servers that are asked to kill it (E10) kill its executors.
 
 use crate::identity::{ClusterId, Incarnation};
 use crate::jobs::application::Tag;

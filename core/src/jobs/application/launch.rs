@@ -6,6 +6,14 @@
 //! | awaits a driver, or cannot be read | has the application, ended | the launch fails |
 //! | the same | has it, alive; or is unavailable | poll again |
 //! | the same | has not had it for 5 s | submit again |
+//!
+//! # Rules
+//!
+//! **M1** The holder submits an application for the intent. Each submission starts a driver with a
+//! fresh incarnation and carries a *tag*: cluster, context, intent and incarnation. Nothing about a
+//! submission is stored; any server finds it in the manager's list by its tag. If the answer is
+//! lost and the list does not show the tag within 5 s, the holder submits again. Both drivers may
+//! start, and E2 lets one of them own the context. The manager never restarts a driver.
 
 use super::{Application, ManagerRequest, ManagerResponse, Standing, SubmitError, Tag};
 use crate::identity::{ClusterId, ContextId, Incarnation};

@@ -1,8 +1,18 @@
 //! Applications of a cluster manager: how they are tagged, and which of them are abandoned. The
 //! tasks in this folder submit them, prove their end and kill them (rules M1, M3 and M4).
 //!
-//! Intent numbers only rise and an owner never returns, so an abandoned application stays
-//! abandoned. Any server may therefore kill it, without a fence and however late.
+//! # Rules
+//!
+//! **M4** An application is *abandoned* if its context has no `owner` record, if the record names
+//! another driver, or if no driver took the context and the record's intent number is higher than
+//! the tag's. Intent numbers only rise and an owner never returns, so an abandoned application
+//! stays abandoned. Any server may therefore kill it, without a fence and however late.
+//!
+//! Every 5 s a server lists the applications, and *then* reads the records. It kills those that
+//! were abandoned in two rounds, with their executors (E14), and also pods that outlive their
+//! driver. The holder does so in the Spark cluster of its configuration. Every server does so in
+//! those that it has launched in or asked about, until an hour after their last application.
+//! Applications of other Doyen clusters are left alone.
 
 mod death;
 pub mod executors;

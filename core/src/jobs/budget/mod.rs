@@ -2,6 +2,20 @@
 //!
 //! The singleton holder runs an [`Accountant`], which publishes the store's size in one record. Every
 //! server compares that with its [`Budget`]. Two accountants may run at once: all writes are guarded.
+//!
+//! The simulator does not cover the refusals of O6.
+//!
+//! # Rules
+//!
+//! **O6** With a budget, the holder reads all records once, and then those that change. It writes
+//! their size into `usage`, with 400 bytes of overhead for each, but lowers that figure only once
+//! it has read all. Each server refuses new work while `usage` is at its budget. A `usage` that is
+//! ten minutes old counts as unknown and refuses nothing, since a holder of an older release would
+//! never correct it.
+//!
+//! **O7** Once half of the budget is used, the holder moves the payloads of ended jobs to the
+//! binary store, in the same form as large payloads. It then rewrites each record under the version
+//! that it read, which needs no fence. The job's retention does not start over.
 
 mod accountant;
 mod ledger;

@@ -15,8 +15,25 @@
 //! | a job that has its report already | delete the record |
 //! | no job, long after the callback was written | delete the record |
 //!
-//! A claim expires, so the death of its sender delays a callback and may repeat it, but cannot lose
-//! it. Only a failure that was recorded ends delivery. Times are the store's.
+//! Times are the store's. The simulator has no receivers that redirect or answer 410.
+//!
+//! # Rules
+//!
+//! **K2** The first attempt is due when the job has a terminal record, or has been left refused for
+//! 30 seconds. The reachable servers take turns, two seconds apart, beginning with one that the
+//! job's id selects.
+//!
+//! **K3** A server claims an attempt under the record's version, and sends only after it has read
+//! its own claim with the whole timeout left. The claim expires five seconds after that timeout,
+//! and the next attempt is due then.
+//!
+//! **K4** A failure is recorded only while its claim is the current one. Only a recorded failure
+//! ends the attempts, so the death of a server can repeat a request but not lose it. A success is
+//! recorded in any case.
+//!
+//! **K5** One transaction deletes the record and adds the report to the job's terminal record, with
+//! which it is cleaned up. If a delayed write of K1 stores the record again, it is deleted without
+//! a request.
 
 #[cfg(test)]
 mod tests;

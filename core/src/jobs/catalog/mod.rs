@@ -1,9 +1,34 @@
 //! Changes the records of binaries, data files and grants. Any server does so, without a fence.
 //!
-//! A [`Change`] reads, decides and commits, guarded by the versions that it read. After a refusal
-//! or an unknown outcome it reads and decides again, until its timeout (rules W3, W4). An object is
-//! stored before the record that references it and deleted after it; the sweep deletes the orphans
-//! that a failure leaves.
+//! A [`Change`] reads, decides and commits. After a refusal or an unknown outcome it reads and
+//! decides again, until its timeout.
+//!
+//! # Rules
+//!
+//! **O1** Records in the metadata store name objects in the binary store, and no transaction spans
+//! both. So an object is stored before the record that names it, and deleted after it. The sweep
+//! (O4) deletes the orphans that a failure leaves. Only a log's segments are deleted before their
+//! record, once the log's job or context has left the history.
+//!
+//! **O2** Any server changes a binary or data file, under the versions that it read (W3). After an
+//! unknown outcome it looks for its own write before it tries again (W4), so an upload is recorded
+//! once and never on top of a later one. If a data file in doubt may have been deleted meanwhile,
+//! its client gets an unknown outcome. An upload in doubt whose binary was deleted meanwhile is
+//! decided again like a new one, with the check of the owner.
+//!
+//! The versions of a record start over when it is deleted. So where a name can be used again, a
+//! second guard keeps a delayed commit from the next record:
+//!
+//! | record | guard |
+//! | --- | --- |
+//! | a binary, with its owner and grants | `binary-deletions`, which each deletion writes and nothing deletes |
+//! | a context's name, a name in Livy, an idempotency key | the record of the context, session, job or operation that holds it, in the same transaction |
+//! | a data file | none needed: its name has an upload time that only rises |
+//! | a context's grants | none needed: they lie under the context's id |
+//! | a user's uploads, a quota | none needed: they are never deleted |
+//!
+//! **O3** A binary is not deleted while a job that has not ended uses it. Its objects stay, since
+//! another name or a new job may have the same content.
 
 mod binaries;
 mod data;

@@ -1,4 +1,22 @@
 //! Applies reads of the jobs, and decides what to do with each job (rule J2).
+//!
+//! spark-jobserver validates JVM jobs before it answers, and Python jobs afterwards. Doyen
+//! validates all jobs first, so that clients can tell a bad configuration (400) from a failed run.
+//! Answering 202 at once would break the clients of JVM jobs. An *exception* in `validate` is a job
+//! error, not a refusal. The record marks such a job `never_ran`, so that a retry with the same
+//! idempotency key gets the same response.
+//!
+//! # Rules
+//!
+//! **J2** The driver assigns a job a slot, has it validated and advances it, under its fence. A 202
+//! response means that the record exists, and that the job has passed validation or is queued.
+//! While jobs are queued, servers queue further ones themselves, on credit from the driver.
+//!
+//! A slot whose job has ended is free only when that end is stored, and a new job may wait for it.
+//! Only as many jobs wait as the slots can start in five store timeouts (4 s), at two round trips
+//! for each job, or three under a restart policy. Further ones are queued or refused, because on a
+//! distant store they would start after their clients' timeouts. Each user's first waiting job is
+//! exempt.
 
 use super::attempt::Engine;
 use super::ending::Reason;

@@ -1,7 +1,41 @@
 //! When a driver sends its next heartbeat: less often while it is idle (rule E21).
 //!
-//! Missing confirmations change nothing: a server that is behind would get more heartbeats from
-//! all drivers at once, and fall further behind.
+//! # Rules
+//!
+//! **E21** A driver is *idle* after 10 s with a ready engine and without a job or a pending move. A
+//! spare is never idle. An idle driver stretches `driver-heartbeat-interval` up to fourfold, but
+//! not beyond 4 s or 1/20 of `driver-lost-after`. While it has another connection, it dials a lost
+//! server only with a heartbeat or a read of the roster. A job ends both savings at once.
+//!
+//! Missing confirmations do not shorten the interval: a server that is behind would get more
+//! heartbeats from all drivers at once, and fall further behind. Such a server keeps only the
+//! newest heartbeat of each driver, and handles its other inputs first, except in every fourth
+//! turn.
+//!
+//! Servers need not know that a driver is idle:
+//!
+//! | what uses heartbeats | with an idle driver |
+//! | --- | --- |
+//! | isolation and loss (E8) | both count from a heartbeat that was received, so the driver still gives up first |
+//! | silent drivers (E19) | the holder allows five intervals |
+//! | the hand-out of a spare, the limit on unacknowledged jobs (A8), the deadline of a move (E20) | the driver is not idle |
+//! | hints of new jobs, the member list | they need only a connection's first heartbeat, which is sent at once |
+//! | dialling a new member (E9), leaving a dead relay (V5) | up to 3 s later |
+//! | leaving a stalled relay (V5) | with the heartbeat after one that only others have confirmed, or after its heartbeat connection to that server broke |
+//!
+//! By default, an idle context causes this periodic work. Its keeper has no timer but the lease.
+//!
+//! | work | interval | store operations |
+//! | --- | --- | --- |
+//! | a heartbeat to each server, and its confirmation | 4 s | |
+//! | each other server's report to the holder | 12 s | |
+//! | the poll of the context's log, progress, named objects and summaries | 4 s; 1 s until 10 s after a job, a Spark Connect client or output | only after a change |
+//! | the read of its records and jobs, in case an event was lost (B1) | 10 s | one read |
+//! | the store heartbeat | 60 s, or as its lease requires (E7) | one commit, and the holder's read |
+//! | with named objects: the check for a request to drop one, in case its event was lost | 8 s | one read |
+//! | with copies of data files: the check for deleted ones | 60 s | one read |
+//! | TCP's keep-alive probe on the connection to the relay | after 5 s of silence | |
+//! | with Spark: the JVM's check that Spark still runs, and Spark's own threads | 1 s | |
 
 use crate::config::Times;
 use crate::time::Time;

@@ -1,4 +1,15 @@
 //! Contact with the servers: which to dial, heartbeats, and their confirmations (rules E8, E9).
+//!
+//! # Rules
+//!
+//! **E9** Drivers open no cluster port; they connect to every member. They appear in the member
+//! list but are not in the roster. So a driver is never leader, observer, oldest or holder, is not
+//! needed for convergence, and is never downed. It serves as soon as it owns its record, and
+//! reconnects as the same incarnation.
+//!
+//! A driver does not watch `cluster`, because every driver would then read the store in a failover.
+//! It dials the servers that `DriverHeard` names, and drops one that a server has stopped naming.
+//! It reads the roster every 10 s, when its last connection breaks, and when a server rejects it.
 
 use super::cadence::Cadence;
 use super::env::Env;

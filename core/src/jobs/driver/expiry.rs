@@ -1,8 +1,12 @@
-//! Ends a context after `doyen.idle-timeout` without a job or a Spark Connect client, or when it is
-//! idle and older than `doyen.max-age` (rule E11).
+//! Ends a context that is idle or too old.
 //!
-//! Servers may acknowledge jobs by themselves while they hold queue credits. So the driver first
-//! takes the credits back, then reads its jobs once more, and stops only if there is none.
+//! # Rules
+//!
+//! **E11** A driver ends its context after `doyen.idle-timeout` without a job, or once the context
+//! is older than `doyen.max-age` and has been idle for a second. A connected Spark Connect client
+//! counts like a job. Servers may acknowledge jobs by themselves while they hold queue credits
+//! (J2). So the driver first takes the credits back, then reads its jobs once more, and stops only
+//! if there is none. No policy restarts such a context.
 
 use super::env::Env;
 use crate::jobs::settings::ContextSettings;

@@ -1,4 +1,10 @@
 //! A driver's commits about its jobs, and their three outcomes (rules J2 to J4, W4).
+//!
+//! # Rules
+//!
+//! **J4** A result is stored before the job is `FINISHED`. If it cannot be stored, the driver keeps
+//! it and starts no new job until it can. If the store has refused the result for ten minutes, the
+//! job fails.
 
 use super::echoes::Notification;
 use super::env::Env;

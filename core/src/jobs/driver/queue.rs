@@ -3,6 +3,13 @@
 //!
 //! The driver status says how many jobs each member may queue, and its version guards each such
 //! write. While no job waits, and near the queue's limit, the driver decides about every job.
+//!
+//! If the driver queued every job, each submission would cost two commits and three reads at one
+//! process. So it divides its free queue space among the servers (`room` in its status), and a
+//! server with credit writes a job as `QUEUED` in one commit. A paused driver grants nothing. A
+//! shared counter would make submissions conflict, and credit sent by message could not be guarded.
+//! The queue can exceed its limit by at most the previous credit, or when a server restarts or
+//! joins; those jobs still run.
 
 use super::env::Env;
 use crate::records::job::JobRecord;

@@ -1,5 +1,27 @@
 //! A driver's part of a restart policy: it keeps its lease, and leaves interrupted jobs to the
 //! next attempt (rules E7, J6).
+//!
+//! # Rules
+//!
+//! **E7** The driver of a context with a restart policy holds a lease (3 min), which it declares in
+//! its status together with its incarnation. Any write of the status renews the lease; heartbeats
+//! to servers do not. A renewal is due every 15 s, but 4 to 12 times in the lease's duration, and
+//! with every store heartbeat (E8).
+//!
+//! - The driver counts from *sending* its last committed write. It sends the expiry to its keeper
+//!   before the engine starts and after each renewal, and exits at the expiry.
+//! - The keeper counts on `CLOCK_BOOTTIME`. At the expiry it kills everything with SIGKILL,
+//!   whatever the driver does.
+//! - The holder counts from when it saw the version of the status change, or from its take-over,
+//!   and adds 10 s. It ends the attempt under that version. This replaces the holder's timeout of
+//!   E8.
+//! - A driver cannot store that its lease has expired. So the holder names the lease as the cause
+//!   if the proof of death (E3) comes in the lease's last renewal interval, or later.
+//!
+//! **J6** Under a restart policy a driver stores a job's attempt number before it starts the job,
+//! so a crash in between skips a number and never repeats one. A driver that ends by a failure
+//! leaves its asynchronous and waiting jobs as they are. The next one starts every open job again,
+//! except a synchronous one that has a number, which it fails.
 
 use super::admit::termination_error;
 use super::attempt::{Attempt, Engine, STOP_TIMEOUT};

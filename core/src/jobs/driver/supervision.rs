@@ -4,6 +4,14 @@
 //! | --- | --- | --- |
 //! | shared | keeps the job's slot, numbers its next attempt, and starts that | the driver |
 //! | its own | ends, and leaves the job to the context's next attempt (J6) | the holder (E12) |
+//!
+//! # Rules
+//!
+//! **J8** A supervised application has a policy in its job's configuration, and is numbered as in
+//! J6. Its driver stores no end if it fails after it has run, was not killed, and has a restart
+//! left. It starts again under the next number after the back-off; in a context of its own, the
+//! driver ends by a failure, and E12 applies. If a kill finds that context `RESTARTING`, the server
+//! deletes the context, and the holder then ends the job as `KILLED`.
 
 use super::attempt::Attempt;
 use super::ending::Reason;

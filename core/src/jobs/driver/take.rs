@@ -6,6 +6,12 @@
 //! | the owner is this driver | taken already, the response was lost (W4) |
 //! | a record missing or unreadable | read again until `driver_take` |
 //! | nobody owns it, the intent is ours | take |
+//!
+//! # Rules
+//!
+//! **E2** The driver takes its lock file, then `owner/<context>` (guarded by the intent number and
+//! by the absence of an owner), and only then starts the engine. An intent that no driver took may
+//! be superseded.
 
 use super::DriverLaunch;
 use super::env::{Env, Keys, read_record};

@@ -1,5 +1,10 @@
-//! The order in which waiting jobs get slots: the users take turns, and each user's oldest job is
-//! first (rule Q6).
+//! The order in which waiting jobs get slots.
+//!
+//! # Rules
+//!
+//! **Q6** A driver gives free slots to the users with waiting jobs in turn, and to each user's
+//! oldest job. A new user goes behind those who wait already, and before the one who was served
+//! last.
 
 use crate::identity::JobId;
 use crate::planted::planted;

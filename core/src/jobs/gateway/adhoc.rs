@@ -1,9 +1,23 @@
 //! Creates the ad-hoc context of a job that was submitted without a context (rule C5).
 //!
-//! An idempotency key covers both steps: the context's creation carries a key derived from the
-//! job's, and is written only while no job has the job's key. So a repeated request, on any server,
-//! finds the context or the job of the first request. The derived key is freed with the context
-//! (see `supervisor::ending`); the job's key is freed like that of any job.
+//! One idempotency key covers both steps, so a repeated request, on any server, finds the context
+//! or the job of the first request.
+//!
+//! | the gateway finds | it then |
+//! | --- | --- |
+//! | a job under the key | follows that job |
+//! | no job | writes the context operation under the key `<digest>-context`, guarded by the absence of the job's key |
+//! | another request's operation under that key | waits for that context |
+//! | the context running | writes the job under its key |
+//! | another request's context stopping or ended, and no job | waits for its end and starts again; a different request gets 422 if its time runs out first |
+//!
+//! Without the derived key, two concurrent retries would create two contexts. Without the guard, so
+//! would a slow retry that writes after the first context has ended. A context *name* derived from
+//! the key would refuse retries while a refused job's context is still stopping.
+//!
+//! The derived key is deleted when the context ends (see `supervisor::ending`), unless its start
+//! failed (C12). The job's key is freed like that of any job. An ad-hoc context that gets no job
+//! stops after `adhoc-idle-timeout`.
 
 use super::Next;
 use super::calls::CallRequest;

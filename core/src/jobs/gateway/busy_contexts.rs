@@ -2,6 +2,27 @@
 //!
 //! A job that its driver refuses costs the store as much as one that runs. Without a limit, such
 //! jobs slow the store down, each slot is held for longer, and ever fewer jobs run.
+//!
+//! # Rules
+//!
+//! **A8** A context is *busy* once its driver has refused a job for lack of slots, or falls behind.
+//! A driver falls behind if, after 800 ms of steady work, it has twice as many older jobs left as
+//! it has acknowledged, and over half as many new ones. That time is four baselines (A9) if those
+//! are longer. Seats admit a flood in waves, so each arriving job repeats the test for its user's
+//! jobs over the last 1.6 s. This test needs five new jobs, and counts a shorter pause of the
+//! driver as work.
+//!
+//! If a driver that had kept up is silent for longer, the jobs that waited meanwhile are the
+//! backlog of a fault, not a flood. If the slots and the queue can hold that backlog, it does not
+//! make the context busy for 60 s after the driver's return. That exemption ends if the backlog
+//! grows by 32 jobs, or the server abandons one of its requests.
+//!
+//! In a busy context, a gateway writes no job for a user who already has `max-jobs-per-context` (8
+//! to 16) unacknowledged jobs there. A job counts until its driver takes it or its request times
+//! out, even if its client has hung up. The limit grows while the driver keeps up, and falls back
+//! while jobs wait for more than 800 ms. It is forgotten 2 s after it last kept a job from a
+//! working driver. A driver is working if it has acknowledged or refused a job of this gateway
+//! within 1 s, or within 15 s if its heartbeats arrive and the gateway has the store.
 
 use crate::jobs::contacts::name_in_heartbeat;
 use crate::time::Time;

@@ -1,4 +1,38 @@
 //! Writes a context operation (a call), watches its record, and answers from it (rules C).
+//!
+//! A *context operation* creates or stops a context. It is a record, so it survives a change of the
+//! singleton holder. It is *open*, then *accepted*, then *settled*; an open one can also be refused
+//! or expire. The gateway reads the record when another process changes it (B1), and every 2 s. It
+//! retries a failed write after 25 ms, doubling up to 500 ms.
+//!
+//! # Rules
+//!
+//! **C1** The gateway writes `call/<id>` and notifies the holder, which also watches `call/` and
+//! lists it (C8). `call/` holds only open and accepted operations; settling moves the record into
+//! the folder of its hour, because no folder may grow with history. The holder refuses operations
+//! while it knows more than 10,000 that have not expired. It refuses a creation beyond
+//! `doyen.max-contexts`, or one that would bring the settings of live contexts above 1 MiB for each
+//! 250 of that limit (4 MiB by default).
+//!
+//! **C4** An operation's deadline is at most `operation-timeout` after its record's timestamp, and
+//! is judged by the store's clock. What happens at the deadline depends on the operation:
+//!
+//! - The gateway or the holder settles an *open* operation as expired, guarded by its version. Only
+//!   then does the client get a definite 503.
+//! - An *accepted* operation never expires, and only the holder settles it. The gateway answers 503
+//!   `in progress`.
+//! - If the store stays unavailable for two more `store-timeout`s, the 503 says `unknown`. Store
+//!   operations can queue (A6), so any request gets `unknown` too if its store operation is still
+//!   outstanding five `store-timeout`s after its deadline.
+//!
+//! After `in progress` or `unknown`, the idempotency key gives the outcome later.
+//!
+//! **C12** A client may be between two requests when its context fails to start. So the creation is
+//! settled with the mark `unreported`, and keeps its idempotency key. A gateway frees the key just
+//! before it answers a waiting client with the failure, or when a different request uses the key.
+//! That transaction clears the mark, so it commits at most once. A gateway of an earlier release
+//! answers with the failure and leaves the key. If the holder finds a creation only after its
+//! context has ended, it frees the key at once.
 
 use super::{KeyAnswer, Next, POLL_INTERVAL, RETRY_FIRST, create_key, read_key, watch};
 use crate::identity::{CallId, ContextId};

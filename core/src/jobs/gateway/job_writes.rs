@@ -1,5 +1,21 @@
 //! The gateway's transactions that write and withdraw a job, and its answer for a job in a terminal
 //! state (rules J1 to J3).
+//!
+//! # Rules
+//!
+//! **J1** A server writes a job guarded by the versions of its context and of the `owner` record,
+//! and notifies the driver, which also watches its context's jobs. If the outcome is unknown and
+//! the job is not found, the server writes it again, marked `rewritten` and guarded by the absence
+//! of its terminal record. That job's `job-context` record stays until cleanup and refuses a late
+//! first write. First writes skip this guard, which is expensive in ZooKeeper.
+//!
+//! **J3** Until it is acknowledged, a job is visible only by its id. A refused job is deleted with
+//! its idempotency key. Its `job-context` record stays for an hour, so that a delayed duplicate
+//! write cannot recreate it. An ad-hoc context starts no job after a refusal.
+//!
+//! A job starts before its driver stores that it runs. So the unacknowledged jobs of a driver that
+//! died are not refused: they fail, and keep their keys. So do those in an engine that has not
+//! exited 60 s after it was asked to.
 
 use super::known_contexts::KnownContext;
 use super::{Contacts, create_key};

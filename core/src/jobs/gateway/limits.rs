@@ -1,5 +1,12 @@
 //! Limits the requests that a gateway holds (rules C6, A8). Beyond each limit there is a reserve
 //! for users with few requests, so one user's requests never lock out another user or a kill.
+//!
+//! # Rules
+//!
+//! **C6** A gateway holds at most 1,000 requests and 1 MiB of context settings. Beyond that it
+//! answers 503 at once and writes nothing. A creation whose client hung up counts against further
+//! creations until it is settled or the gateway has expired it. The reserve is a quarter of each
+//! limit. It serves kills, and users who hold at most a twentieth of the limit.
 
 use super::{Gateway, HeldRequest, Next, Request};
 use crate::jobs::purpose::NodeHandle;

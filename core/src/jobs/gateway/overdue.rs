@@ -1,6 +1,20 @@
 //! Settles a job that its driver has not acknowledged by the client's deadline, in a context with a
 //! restart policy (rule J7). The driver may be dead, and the next one may start only after its
 //! lease.
+//!
+//! # Rules
+//!
+//! **J7** Under a restart policy, a server settles a job that is not acknowledged by its request's
+//! deadline, guarded by the job's version. This does not apply to ad-hoc contexts.
+//!
+//! - A job without an attempt number (J6) never started. The request that wrote it deletes it as in
+//!   J3, and answers 503. This needs a context without an owner, or an owner with a lease.
+//! - An asynchronous job with a number may have started. The server marks it as queued, and
+//!   answers 202.
+//! - A repeated request that follows the job of its idempotency key queues that job too, since the
+//!   first request may have answered that it goes on. If the job is deleted first, the repeated
+//!   request writes its own, or answers 503 if less than `store-timeout` is left. That 503 can also
+//!   occur without a policy.
 
 use super::job_writes::withdraw;
 use crate::identity::ContextId;

@@ -3,6 +3,12 @@
 //!
 //! Unlike the service, the gateway queues requests instead of keys, and sets no timer: a held request
 //! has its own deadline.
+//!
+//! # Rules
+//!
+//! **A7** While two reads of held requests are in flight, further requests share the next one, 32
+//! at most. A request joins only a read that is sent after it asked (B2). During an outage they
+//! fail together, so their retries cost no more than those of a few.
 
 use super::{Gateway, Request};
 use crate::input::RequestId;

@@ -1,5 +1,12 @@
-//! Creates a batch or a session: its number, its name, its record and the request for its context,
-//! in one transaction (L1).
+//! Creates a batch or a session.
+//!
+//! # Rules
+//!
+//! **L1** One transaction takes a number from the counter of the object's kind, and creates the
+//! object, its name and the operation that creates its context (C1). The counter is never deleted,
+//! and also holds the totals for the limits: 10,000 objects, and 4 MiB of settings of those that
+//! are starting. After an unknown outcome the server reads the record of the number that it tried.
+//! If that is missing though the counter has moved on, the client gets an unknown outcome.
 
 use super::Policy;
 use super::operation::{Decide, Decision, OperationError, check_size};

@@ -1,4 +1,35 @@
 //! Decides the next step of an object. Pure: every server decides on the same step.
+//!
+//! # Rules
+//!
+//! **L3** A creation that expired (C4) is requested again. So is an ad-hoc context that stopped by
+//! itself before any server submitted its job, at most three times. Any other failure ends the
+//! object. A batch has one job, and takes that job's outcome.
+//!
+//! **L4** A session records the driver that it was launched with. It ends with that driver, or when
+//! a statement's job fails with `doyen.SessionLost`. Each statement names that driver, so a later
+//! driver refuses it instead of running it without the session's variables.
+//!
+//! A statement gets its number under the session's version. Its job is submitted when the job
+//! before it has ended, or in the same transaction if the session is idle. Statements are
+//! synchronous jobs, so no later driver repeats one (J6). A waiting statement is cancelled in the
+//! session's record, and a submitted one by a kill. A statement that meets its context's own
+//! timeout (E11) fails with the session. At most 1,000 statements wait, and a new one deletes those
+//! before the last 100 that were submitted.
+//!
+//! **L5** The end of an object is recorded first, and never changes. Then its own context is
+//! stopped (C7), once the creation of that context is decided. If the object is attached to another
+//! context, its job is killed instead. The object is *released* when that context or job has ended,
+//! under the same assumptions as any attempt's end (E4). The release of an attached session submits
+//! one more job, which closes its interpreters.
+//!
+//! **L6** Only a released object is removed: at once after a deletion, otherwise after the
+//! retention. It gives up its name ten minutes after its release, or at once if it has expired.
+//!
+//! **L7** Timeouts are judged by the store's clock. A request stores a heartbeat only if the last
+//! one is older than a quarter of the timeout, so a session expires a quarter of the timeout later
+//! to make up for that. A server lets a heartbeat lapse only after it has reached the store for a
+//! whole timeout. A session is not idle while a statement runs or waits.
 
 use super::Policy;
 use super::revocation::is_revoked;

@@ -1,9 +1,5 @@
 //! Livy's batches, sessions and statements (rules L). Any server changes them, without a fence.
 //!
-//! An object (a batch or a session) has its context operations and jobs written in the transactions
-//! that change its record. So a launch step and the record of that step commit atomically, guarded
-//! by the record's version, and neither a delayed commit nor a paused server can repeat a step.
-//!
 //! | an object is | until |
 //! |---|---|
 //! | starting | its context runs; a batch's job is submitted then |
@@ -13,6 +9,27 @@
 //!
 //! An [`Operation`] carries out one request of a client. The [`Reconciler`] of every server
 //! advances all objects.
+//!
+//! An *object* is a batch or a session. Its contexts and jobs are ordinary ones, but no gateway
+//! writes them. A gateway could submit a batch under an idempotency key, but a key expires, a
+//! refusal frees it, and it cannot keep a paused server from submitting after the batch was
+//! deleted. The price is that the guards of J1 stand in a second place. In return, a statement in
+//! an idle session costs one read and one commit.
+//!
+//! The sweep (O4) does not read these records. It may delete the files of a batch that has been
+//! starting for a day, or the code above 16 KiB of a statement that has waited as long. The job
+//! then fails.
+//!
+//! The driver knows a session by its job's user and a random id. The interpreters are in
+//! `server/crates/engine/src/spark/statement.rs`.
+//!
+//! # Rules
+//!
+//! **L2** Every context operation and job of an object is written in a transaction that changes the
+//! object's record, guarded by its version. So any server may write them without a fence. Each is
+//! written at most once, even by a delayed commit or a paused server, and none after the object has
+//! ended. Such a job is guarded as in J1, and is queued from the start (J2): it waits for a slot
+//! even where the context has no queue.
 
 mod actions;
 mod creation;

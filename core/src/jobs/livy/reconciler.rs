@@ -1,10 +1,15 @@
 //! Advances all batches and sessions, one step at a time (L8).
 //!
-//! Every server runs one, because the singleton holder may be of a release that has none. The
-//! holder acts at once, and the others a moment later, when they mostly find nothing left to do.
-//!
 //! It lists the objects once, and then follows change notifications. To catch missed ones, it
 //! periodically reads the counters and each object that is not released.
+//!
+//! # Rules
+//!
+//! **L8** Every server follows all objects, because the singleton holder may be of a release that
+//! does not. The holder acts on a notification at once. The others act a second later, when they
+//! mostly find nothing left to do. A server lists the objects when it starts. To catch missed
+//! notifications, it reads the counters every 10 s, and each object that is not released every
+//! 30 s, or every 5 s while the object waits for something.
 
 use super::lifecycle::{self, Next};
 use super::view::{ObjectView, ReadResult, Reader, context_keys, find};

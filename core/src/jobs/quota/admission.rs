@@ -5,6 +5,34 @@
 //! | the quotas' records | admitted, if every bound has room |
 //! | the real records (`census`) | admitted, if every count has room |
 //! | the quotas' records again, and those of the transaction | refused, unless any has changed |
+//!
+//! # Rules
+//!
+//! **Q1** Each user or role has one record for each limited resource, which is never deleted. A
+//! transaction that creates something also writes the record of every quota that applies, under the
+//! version that was read before the usage was judged. So of two requests for the last place, the
+//! store refuses one, which is then judged again. A server lets its own requests for one record
+//! take turns.
+//!
+//! **Q2** The record holds an upper bound of the usage: the last count, plus all that was admitted
+//! since. A request that fits the quota by that bound raises it. Otherwise the usage is counted,
+//! and the count replaces the bound. The usage is also counted if the role's members have changed,
+//! or if the roster has, because a server of the earlier roster may not have had the quota.
+//!
+//! **Q4** A role's members are those that the server's files name, and those in its record. An
+//! admitted request adds its user to the record if the login has the role, and removes the user if
+//! not.
+//!
+//! **Q5** Before a refusal, the server reads the quotas' records and those of the transaction
+//! again. If a quota's record has changed, it judges again. If the store would refuse the
+//! transaction anyway, the request goes on as after that refusal: so a retry finds the object of
+//! its key (C5). After a commit with an unknown outcome, a full quota gives the answer *unknown*
+//! (W4).
+//!
+//! **Q9** A context counts until it has ended. Contexts that are stopping, and running ad-hoc
+//! contexts without a live job, will end soon. If they would make room, the request is judged again
+//! after a pause, for up to a third of the time that it had left. It holds no turn meanwhile. The
+//! read of Q5 finds the jobs of up to 32 such contexts.
 
 use super::census::{Census, Departure};
 use super::demand::{Demand, UnknownKind, paths_of};

@@ -1,10 +1,22 @@
 //! Counts users' usage from the real records, one limited read at a time (Q3).
 //!
-//! The reads are not a snapshot. An item moves from a Livy object to a context operation to a
-//! context, or from a Livy object to a job, and is read in that order under one name. So it is
-//! never missed, and counts once. A damaged record has no known owner, and counts for no user.
+//! # Rules
 //!
-//! With an index (Q7) no folder is listed: each record points to the next record of its item.
+//! **Q3** A count is not a snapshot. It reads Livy's objects, then their waiting statements, open
+//! context operations, contexts, and their jobs. An item moves only in that direction and keeps its
+//! name, so it is never missed, and counts once. A batch or session holds the places of what it has
+//! yet to write. Only the job that closes an attached session is written without a place. A damaged
+//! record has no known owner, and counts for no user.
+//!
+//! **Q7** The record of a quota of contexts or jobs has an *index*: the keys that the last count
+//! found, and those admitted since. A count reads only these and the records that they point to, in
+//! the order of Q3, so other users' work costs it nothing. The job that closes an attached session
+//! is not in the index. After 32 admissions, a count removes what has ended.
+//!
+//! The index names the version of its record, so it becomes invalid when a server that does not
+//! maintain it writes the record. A count lists the folders in that case, after a change of the
+//! roster or the members (Q2), above 256 keys, and for a quota of bytes. It lists the contexts if
+//! the outcome of a creation was deleted.
 
 use super::demand::Demand;
 use crate::identity::{CallId, ContextId, JobId};

@@ -1,5 +1,13 @@
 //! Forces the next admission to count, after a server has changed its quotas without a restart
 //! (Q8).
+//!
+//! # Rules
+//!
+//! **Q8** A reload changes no roster, so Q2 would not notice it. A server whose quotas a reload has
+//! changed therefore invalidates the bound and the index in every quota's record, and the next
+//! admission at any server counts. It does so at once, and again after the request timeout (at most
+//! ten minutes), for requests that were in flight. If it dies before that, the roster changes, and
+//! Q2 applies.
 
 use crate::records::layout::Layout;
 use crate::records::quota::{QuotaRecord, Resource};

@@ -12,6 +12,24 @@
 //!
 //! No server is admitted before the record `history` is current. So every copy of a site that has
 //! served has that record, and a doubt outlasts the server that has found it.
+//!
+//! # Rules
+//!
+//! **F12** The store in PostgreSQL counts its commits. A process that finds a gap records it there,
+//! and every process that used the store before then exits. A starting server writes no roster
+//! until it has compared the store's losses with the record `history`. If a loss is newer than the
+//! cluster, the server repairs the site itself (F11), and writes the marker every 2 s meanwhile.
+//! Another server takes over when the marker has stalled for 10 s. That time doubles with each of
+//! the first five take-overs, and after twelve a person must run the repair.
+//!
+//! **F13** A server whose watermark lacks the cluster cannot apply F9. It suspects an old copy of
+//! the store if the roster is not empty, and a context is starting or has both unfinished jobs and
+//! a restart policy. It then waits for a heartbeat of the holder or of those contexts' drivers.
+//! When their leases have expired without one, it repairs as in F12. If the roster has other
+//! members, it gives them 60 s to start, and 20 s for the turn of each.
+//!
+//! `history` also names PostgreSQL's system identifier and timeline. A running server that sees
+//! them change notes it there. If none has, the next server to start warns.
 
 use super::history::{Doubt, HistoryRecord, Lineage, history_key};
 use super::marker::{AutomaticRepair, Marker};

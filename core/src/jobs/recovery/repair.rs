@@ -8,6 +8,15 @@
 //! | the marker says that the copy is whole | goes on with the next step |
 //! | the old records are deleted | repeats it |
 //! | the new `cluster` replaces the marker | finds nothing to do |
+//!
+//! # Rules
+//!
+//! **F11** `doyen repair` replaces `cluster` with a marker, deletes the same records as a seal, and
+//! moves all others to a new cluster id, as a restore does. The id must be new because versions
+//! cannot be set, and the highest epoch that was lost may be unknown. Under a new id, no epoch,
+//! intent or fence is used twice. The new cluster serves at once, but the holder launches a context
+//! again only after its old lease (E7). The new `cluster` record names the old id, so that the old
+//! cluster's applications are killed (M4).
 
 use super::marker::{Marker, RepairPlan};
 use super::problems::Problems;

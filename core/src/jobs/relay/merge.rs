@@ -3,6 +3,20 @@
 //! [`crate::jobs::coalescing`] has the idea and the limits. Unlike the other coalescers, this one gives
 //! each read exactly what it would have found alone, so permissions are checked as without merging,
 //! and it repeats alone a read that may have failed because of another.
+//!
+//! # Rules
+//!
+//! **V7** While eight queries are in flight, a small read that has passed the window waits for one
+//! to end, for at most 1/32 of `store-timeout`. Up to 16 waiting reads, with 80 keys and pages in
+//! all, become one query. A read never joins a query that was sent (B2). The result is split first,
+//! and V2 and V4 apply to each part.
+//!
+//! | case | the read |
+//! | --- | --- |
+//! | it precedes a write of the driver status, has more than 20 keys, or lists a context that is known to have jobs | goes alone, at once |
+//! | it overlaps with another's page | begins the next query |
+//! | the query fails, or other pages leave no room for its own | is repeated alone, or fails if it has waited for `store-timeout` |
+//! | a merged query has failed within the last 16 × `store-timeout` | goes alone, at once |
 
 use crate::input::Ticket;
 use crate::jobs::coalescing::{

@@ -1,5 +1,19 @@
 //! One request of a driver: the reads that decide about it, and then the operation itself (rules V2
 //! to V4).
+//!
+//! # Rules
+//!
+//! **V4** Reads, reports and objects have no fence. The relay allows them only if it has seen,
+//! within the last 30 s, that `owner` names this attempt. Once a relay has seen the attempt's end,
+//! the rest of those 30 s covers only its logs, its reports and the objects that it may store, so
+//! that a driver can store the end of its logs. Otherwise an ended attempt reads only `owner`,
+//! which ends its driver.
+//!
+//! | object | an attempt may |
+//! | --- | --- |
+//! | one that a server wrote into the class path of its context, or into the class path or configuration of a live job; a data file as in V2 | read it |
+//! | a result of its jobs, up to 64 MiB, whose content fits the hash in its name | store it |
+//! | rows of its jobs, segments of its logs, the report of its Spark's settings | store and delete it |
 
 use super::evidence::{Evidence, is_own_job, places};
 use super::file_rights::{FileRights, JOBS_PER_READ, NamedFiles};

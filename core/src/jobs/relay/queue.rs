@@ -1,5 +1,17 @@
 //! The order in which drivers' operations reach the store: leases first, then one of each driver in
 //! turn, within a window (rule V6).
+//!
+//! # Rules
+//!
+//! **V6** Relayed operations pass a window (A6), and count in the response time that admits new
+//! requests (A2). Drivers take turns. One write of each driver's status goes first, and 16 of these
+//! may exceed the window. An operation fails unsent if it has waited for `store-timeout`, if its
+//! attempt would have over 384 open requests or 8 MiB of them, or if all attempts would have over
+//! 64 MiB. An attempt's first request always fits.
+//!
+//! A driver keeps at most four reads in flight, and only one while its last 16 relayed operations
+//! have failed. A server that has lost its watch notifies 16 drivers every 500 ms. Each driver also
+//! reads its records every 10 s (B1).
 
 use crate::identity::Incarnation;
 use crate::input::Ticket;

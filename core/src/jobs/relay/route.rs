@@ -1,5 +1,18 @@
 //! A driver's side: the server that its store operations go through, and when it moves to another
 //! (rule V5).
+//!
+//! # Rules
+//!
+//! **V5** A driver uses one server, and prefers those that confirm its heartbeats (E8). An
+//! operation times out after twice `store-timeout`. The driver moves to another server when the
+//! connection ends, when all its reads or all its commits have failed for that long, or when it
+//! sends that server heartbeats and only others confirm them. If no server helps, the time between
+//! moves for failures grows to four times as long.
+//!
+//! A commit in flight then has an unknown outcome. A read is sent again, and the new watch begins
+//! by reporting that anything may have changed (B1). A driver that has no operation to send waits
+//! 0.1 to 0.9 s before it moves, and an idle one (E21) up to 3.3 s. A driver exits if a server
+//! reports that PostgreSQL has lost commits since the driver's first connection.
 
 use super::messages::{Request, Response};
 use crate::config::Times;

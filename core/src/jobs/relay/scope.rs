@@ -1,5 +1,17 @@
 //! The records and objects that an attempt may name at all (rule V2). What depends on the content
 //! of the store is decided in [`super::operation`].
+//!
+//! # Rules
+//!
+//! **V2** An attempt reads only these records, at most 520 or one page at a time. It is notified
+//! only of its `context`, its `owner`, its jobs and its list of named objects.
+//!
+//! | record | condition |
+//! | --- | --- |
+//! | its `context`, `owner` and `life`, its live jobs, its reports | none |
+//! | `cluster` | the secret is left out |
+//! | a job's terminal record and log | the job is its context's |
+//! | a data file | with private uploads, the context or one of its unfinished jobs has the right to it. Otherwise the record is blank |
 
 use super::messages::{Denial, ObjectAccess};
 use crate::identity::{Address, ContextId, Identity, Incarnation, JobId};

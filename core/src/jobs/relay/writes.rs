@@ -1,7 +1,18 @@
 //! The transactions that an attempt may commit, and what their records may say (rule V3).
 //!
-//! A record is compared with the version that its write is guarded by. So it does not matter how
-//! old the server's copy is: if that version is no longer current, the store refuses.
+//! # Rules
+//!
+//! **V3** An attempt commits only these transactions. Each record must decode, and is compared with
+//! the version that its write is guarded by. So the relay may use an old copy: if that version is
+//! not current, the store refuses. If a fresh read shows another version, the relay refuses in the
+//! store's place.
+//!
+//! | transaction | condition |
+//! | --- | --- |
+//! | takes the context (E2) | `owner` is free and has its intent; only the owner changes, to this driver |
+//! | writes `life` | the fence is a version of `owner` that names this driver; size and lease are within their limits |
+//! | advances or ends a job | the same fence. Only state, times, attempt, error and result change. A result is JSON, or an object that is named after this job. An error has at most 32 KiB. No time lies more than a day ahead |
+//! | writes one report | it is the context's, or the log or summary of one of its jobs, and names this attempt |
 
 use super::messages::Denial;
 use super::scope::{SEGMENT_BYTES_MAX, Scope, Subject, job_of_result};

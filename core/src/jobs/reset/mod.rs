@@ -1,4 +1,12 @@
 //! A reset: stops the contexts of its caller, and then starts those of the configuration (rule C10).
+//!
+//! # Rules
+//!
+//! **C10** A reset lists the contexts once. It selects those that its caller owns as a user, or all
+//! for an administrator, but no spare. It sends one pinned (C7), graceful deletion for each, 32 at
+//! a time. If the answer is `in progress` or `unknown`, it polls the context's record for up to
+//! `context-creation-timeout`. It reports each context that it has not seen end. A synchronous
+//! reset then applies C11, also if some remain. A reset is not stored, and ends with its server.
 
 mod stop;
 

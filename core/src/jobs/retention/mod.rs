@@ -3,6 +3,12 @@
 //!
 //! The supervisor deletes the history itself, under its fence. These tasks need no fence: what may
 //! be deleted does not depend on which server decides, so two holders can safely run them at once.
+//!
+//! # Rules
+//!
+//! **O5** The holder deletes the history after `dao-cleanup-after`, under its fence, and then the
+//! objects of the deleted jobs. It deletes a log or another report of a driver when two reads find
+//! neither its job nor its context.
 
 mod references;
 mod reports;

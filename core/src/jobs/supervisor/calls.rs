@@ -1,6 +1,20 @@
 //! Decides open context operations (calls): accepts them and records their intents, or refuses them
 //! with guards on every record that the refusal depends on (rules C2, C3, W3). `expiry` handles
 //! those that are past their deadline.
+//!
+//! # Rules
+//!
+//! **C2** An operation is accepted in the transaction that writes its intent and names its context.
+//! It is settled when the context reaches the awaited state, fails or times out; a refusal is
+//! settled at once. A new holder resumes accepted operations.
+//!
+//! **C3** `context-name/<name>` reserves a name. It is written and removed in its context's
+//! transactions.
+//!
+//! **C7** A server that has checked the owner of a context *pins* the submission or deletion to
+//! that context's id. A pinned job is written only under a guard on that context. A deletion is
+//! stored with its pin. If the name then belongs to another context, the holder settles the
+//! deletion as not found, guarded by the absence of the pinned context.
 
 use super::lookups::Lookup;
 use super::{Supervisor, SupervisorOp};

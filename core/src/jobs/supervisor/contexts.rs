@@ -19,6 +19,43 @@
 //! | `Ending` | | ends its jobs, then moves it to the history: see `ending` | |
 //!
 //! After an attempt has *ended*, the context is `Restarting` if its policy says so, or else `Ending`.
+//!
+//! # Rules
+//!
+//! **E6** An *attempt* is the period in which one driver owns a context. It ends only when its
+//! driver says so, on proof of death (E3), on a timeout (E7, E8), or by force (E13). A closed port
+//! is no proof. A launch also ends if no driver takes the context within `forked-jvm-init-timeout`.
+//! A driver that has taken it has `context-init-timeout` to become ready, not counting a
+//! compilation (E16).
+//!
+//! **E8** A context has at most one attempt at a time. An isolated driver stops before the holder
+//! declares it lost:
+//!
+//! - A driver runs as long as it reaches the store, where it writes its status every 60 s, or a
+//!   server confirms its heartbeats with `DriverHeard`. With neither for 4/5 of `driver-lost-after`
+//!   (5 min), it stops its engine. It counts from *sending* the last confirmed heartbeat or stored
+//!   write; reads do not count.
+//! - A server confirms only while it has the store, or while it is connected to the holder and
+//!   either the holder has the store or a majority of members is connected too. Otherwise a
+//!   partitioned former holder would keep its drivers running after the new one declared them lost.
+//! - The holder declares a driver lost after `driver-lost-after` on its own clock. It counts from
+//!   the latest of these: the last heartbeat that any server reports, the last change of the driver
+//!   status, and its own take-over. The write is guarded by that version of the status. Store
+//!   timestamps never end an attempt.
+//! - A lost driver may be paused while its engine runs on. So the context's record names it, each
+//!   holder that continues the ending requests its kill, and every server checks once a minute for
+//!   such drivers on its own host (E5). On a host without a server, the engine runs until a server
+//!   starts there. The record names only the last lost driver. If its successor holds the lock on
+//!   the same host, the kill cannot be verified (E3), and no failure is logged.
+//! - If the server that launched a lost driver is reachable, the next attempt waits up to 15 s for
+//!   its report of the death.
+//! - A process that wakes ten seconds late was suspended; for a driver, 1/5 of `driver-lost-after`
+//!   is enough if that is less. A holder then restarts the timers of all drivers. A driver reads
+//!   its records and sends a heartbeat before it stops, so if it is also isolated, its engine may
+//!   outlive the attempt by up to ten seconds.
+//!
+//! **E13** For a forced deletion the holder ends the attempt at once, and treats its driver as lost
+//! (E8).
 
 use super::calls::{next_intent, stopping};
 use super::checks::Checks;

@@ -5,6 +5,20 @@
 //! | a launch that no driver has taken | is superseded | waits, until its timeout |
 //! | a running context with a restart policy | is asked to move, once a host is healthy | stays |
 //! | a spare | is replaced | is stopped |
+//!
+//! # Rules
+//!
+//! **E20** Any server may change the record `drains`, and clears its confirmation when it does. The
+//! holder reads the record before its first decision, and confirms it under its fence. From then on
+//! it requests no launch of a drained server, and supersedes those that are recorded (E2). If no
+//! other server is available, it refuses creations, and restarts wait.
+//!
+//! To move a running context that may restart, the holder writes the drain's deadline into its
+//! record. It does so only while a host that is not known to be broken (E10) can take it. The
+//! driver then starts no more jobs, and ends its attempt when none runs, or at the deadline. A
+//! driver that ignores the deadline but still writes its status is killed (E5). One that writes
+//! nothing is left to its lease. The restart (E12) has no back-off. It does not count as a
+//! consecutive restart, and neither do up to 60 starts that then fail because of their hosts.
 
 use super::contexts::ContextRecords;
 use super::{Supervisor, VERIFY_EVERY};

@@ -1,5 +1,10 @@
-//! Ends an attempt and its context, in steps that any later holder can resume (rules J5, S9): clear
-//! the owner, end the jobs, move the context to the history.
+//! Ends an attempt and its context, in steps that any later holder can resume (rule S9).
+//!
+//! # Rules
+//!
+//! **J5** The holder ends an attempt in this order: it clears the owner, ends the jobs, and moves
+//! the context to the history in its terminal state. It first records that state as `ending`, so
+//! that any successor can finish. Before a restart, it only clears the owner.
 
 use super::contexts::ContextRecords;
 use super::progress::Leftovers;

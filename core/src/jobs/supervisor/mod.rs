@@ -6,6 +6,19 @@
 //! | idle | does nothing: this server does not hold the singleton |
 //! | taking over | reads the newest contexts and calls (the same round trip is S9's barrier) |
 //! | serving | finishes endings, recovers intents and settles calls, as records change |
+//!
+//! # Rules
+//!
+//! **S9** † Every transaction that takes the singleton also advances the store heartbeat, which
+//! restarts the wait of F4. The new holder reads the newest 31 contexts and the newest operations
+//! (C8) behind a barrier, and then serves while it reads the other contexts (S10). For each context
+//! that it has read, with its creation, it completes a half-ended attempt, recovers the intent and
+//! settles operations. Until it has read all:
+//!
+//! - It reads the name and the context that an operation is about, ahead of the next page. So a
+//!   deletion, or a creation whose name exists, does not wait for the other contexts.
+//! - A creation whose name is free waits, and pools of spares are left as they are: limits,
+//!   placement and the choice of a spare depend on all contexts.
 
 mod agenda;
 mod broken_hosts;

@@ -1,4 +1,35 @@
 //! Chooses the server that launches a driver, and reaches that server's host (rule E10).
+//!
+//! # Rules
+//!
+//! **E10** The holder chooses the launching server by the context's `doyen.placement`, among the
+//! members that it reaches and that are not leaving. If there is none, it launches the driver
+//! itself. It records the intent and then requests the launch. If that server refuses, does not
+//! confirm within 1 s, or no driver takes the context within 5 s, the holder supersedes the intent
+//! (E2) and avoids the server for a minute. Checks and kills (E3, E5) are requested of the
+//! launching server too, or of all servers if it is gone.
+//!
+//! Some failures are a *fault of the host*, and another host may succeed:
+//!
+//! - A launch, an engine's start or a job's preparation may report such a fault. It is also one if
+//!   a driver that the holder itself launched dies or times out before it takes the context, unless
+//!   the holder lost the store meanwhile.
+//! - The holder then *moves* the context. One transaction clears the owner as in J5, adds the host
+//!   to `failed_hosts`, and records a launch elsewhere. That is no restart. After five failed
+//!   launches, or with no host left, the attempt ends. Launches that are only late count as failed
+//!   once the holder's own host is ruled out. After the first of them, each gets 9/10 of
+//!   `forked-jvm-init-timeout`.
+//! - If the only job of an ad-hoc context cannot be prepared, the driver leaves that job as it is,
+//!   and ends with the fault. The context moves as `RESTARTING`. If it cannot move, the holder
+//!   refuses the job with that fault (J3). A driver whose engine has only resumed jobs ends too,
+//!   and E12 applies. Any other driver refuses the job, and notes the fault in its status.
+//! - The holder marks the host in memory, and avoids it for 10 s, doubling up to a minute if it
+//!   fails again. While it avoids the host, it hands out none of its spares, but still tries it if
+//!   no other is left. A context that is placed there later removes the mark by becoming ready or,
+//!   if it is ad hoc, by ending without a fault.
+//! - A server that finds its own disk broken adds itself to `drains`, and is avoided until it
+//!   removes that entry. This also removes its mark, unless the mark is `no-spark` or `no-exec`. A
+//!   restart waits while every host that could take it has such an entry.
 
 use super::Supervisor;
 use super::broken_hosts::BrokenHosts;

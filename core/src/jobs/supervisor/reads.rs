@@ -8,6 +8,22 @@
 //! | a page of contexts alone | while the pass over them is urgent: see `scan` |
 //!
 //! The kinds take turns, so neither a backlog nor a read that keeps failing blocks the others.
+//!
+//! # Rules
+//!
+//! **C8** The holder reads `call/` in pages. With every store heartbeat it reads the newest 256
+//! operations, and it pages through older ones as it works them off. A failed read halves the page,
+//! down to 16. Between the pages it reads by name the operations that were announced, and the
+//! creations of contexts that are not running.
+//!
+//! - At most 64 decisions are in flight, the oldest first. Beside them, one transaction at a time
+//!   expires as many operations as fit into it (W6).
+//! - After a failed read or commit, the holder reads only the records concerned. If a guard on a
+//!   name failed, these are that name and its context. One read has at most 1,024 changed records.
+//! - A hint and an event for one new operation share a read, and an operation that the holder
+//!   settles is not read again.
+//! - ZooKeeper sends all names of a folder for each page, so there the names must arrive within one
+//!   `store-timeout`. A backlog of 20,001 is tested.
 
 use super::lookups::Lookups;
 use super::scan::covered;

@@ -1,7 +1,14 @@
 //! Deletes the records of operations that changed nothing, long before other history (rule C9).
 //!
-//! The holder remembers the operations that it settled, so it needs no read. `cleanup` deletes the
-//! others.
+//! # Rules
+//!
+//! **C9** The record of a refused or expired operation has two uses: its gateway answers from it,
+//! and it refuses a second write of the operation that arrives late (W4). The holder deletes those
+//! that it settled in batches, 15 minutes after the request's timeout. This assumes that no commit
+//! takes longer than that to reach the store. The holder remembers up to 250,000 of them, so it
+//! needs no read. The hourly cleanup deletes any others after a day, including those that another
+//! server settled. The creation of a Livy object stays with the history, since the object may read
+//! its outcome at any time.
 
 use super::Supervisor;
 use crate::identity::CallId;

@@ -5,6 +5,15 @@
 //! | `RUNNING` or `RESTARTING`; the attempt ends | clears the owner; `RESTARTING`, or `ERROR` at the limit |
 //! | `RESTARTING`, no intent | awaits the back-off and a lost driver's kill; records a launch |
 //! | `RESTARTING`, a launch | as for a new context; `RUNNING` once the driver is ready |
+//!
+//! # Rules
+//!
+//! **E12** When an attempt of a `RUNNING` or `RESTARTING` context fails and its policy has restarts
+//! left, the transaction that clears the owner sets `RESTARTING` and counts the restart. The holder
+//! requests the kill of a driver that it declared lost, waits out the back-off on its own clock,
+//! and records a launch under a new intent. A new holder starts that wait again. A driver whose end
+//! the policy does not cover says so in its status. The driver of a restart applies
+//! `context-init-timeout` itself.
 
 use super::Supervisor;
 use super::contexts::ContextRecords;

@@ -1,8 +1,15 @@
 //! The holder's passes over all contexts, owners and driver statuses, a page at a time and the
 //! newest first (rule S10).
 //!
-//! The first pass of a tenure, and one after a lost watch, read page after page. The others only
-//! make up for lost events, and advance by one page with each store heartbeat.
+//! # Rules
+//!
+//! **S10** The holder reads a context's records when an event names them. Since events may be lost
+//! (B1), it also passes over `context/`, `owner/` and `life/` in pages of 250. The first pass of a
+//! tenure, and one after a lost watch, read page after page. Later passes read one page with each
+//! store heartbeat, so they take 2 s for up to 250 contexts and 80 s for 10,000. With each store
+//! heartbeat the holder also reads, in turn, up to 64 contexts that are not running or whose driver
+//! is not connected. A stale record only delays a decision (W3). ZooKeeper sends all names of a
+//! folder for each page.
 
 use crate::config::Limits;
 use crate::records::layout::Layout;

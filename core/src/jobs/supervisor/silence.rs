@@ -1,4 +1,14 @@
 //! Finds the drivers from which no server has had a heartbeat for a while (rule E19).
+//!
+//! # Rules
+//!
+//! **E19** The holder lists a driver as *silent* after 15 s without a heartbeat, a server's report
+//! of one, or a change of the driver status. That time is the 10 s between two reports plus five
+//! heartbeats. For a driver that reaches no server, the holder adds the interval of store
+//! heartbeats. It counts again after its own take-over, suspension or store outage.
+//!
+//! The holder writes `silent-drivers` under its fence, and only when the list changes. Readers
+//! ignore the list of another tenure, and the entry of another attempt. No decision depends on it.
 
 use super::{Contacts, Supervisor};
 use crate::identity::ContextId;

@@ -8,7 +8,60 @@
 //! | a spare that no pool of this server wants, or an old one | stops it |
 //! | a spare that ends during its hand-out | launches its owner's context once more |
 //!
-//! A spare is launched, watched and ended like any other context.
+//! A spare is a context with the mark `spare` in its record, and is launched, watched and ended
+//! like any other. A *fit* is a digest of the settings that are fixed when a context starts, and of
+//! what a driver takes from its server. The server that takes a creation adds the fit to its
+//! settings. The holder compares only fits, so servers that disagree about a template never cause a
+//! wrong hand-out.
+//!
+//! # Rules
+//!
+//! **P1** Each server has its own configuration of pools, and only the holder's counts. A pool of
+//! size N has the N names `~spare-POOL-1` to `~spare-POOL-N`, so by C3 it never has more spares.
+//! The holder creates a context for each free name, under its fence and without a context
+//! operation. Launches of one name are 2 s apart, doubling up to 5 min, until a spare is handed out
+//! or has lived that long. A start whose driver says `unclaimed` has 10 minutes, or
+//! `context-init-timeout` if longer.
+//!
+//! **P2** The holder gives a creation a spare of the same fit whose driver is ready, is connected
+//! and has sent a heartbeat lately. One transaction, guarded by the version of the spare's record,
+//! accepts the creation, frees the spare's name, takes the new name, and replaces the mark with the
+//! owner and the settings. The context keeps its id, which the operation then names. A Livy session
+//! replaces the id in its own record before any other step.
+//!
+//! **P3** A spare stays `STARTED`, so no job is written for it (J1). Its driver's status says
+//! `unclaimed` until the driver has read the hand-out and taken the owner's settings. The write
+//! that removes this mark also declares the lease of a restart policy (E7), which counts from
+//! before that write. Only then is the context `RUNNING` and the creation settled.
+//! `context-init-timeout` counts from the hand-out.
+//!
+//! **P4** The holder stops a spare whose name or fit is in none of its pools, at the earliest 5 s
+//! after it got the singleton. It stops the oldest spare of a full pool when that is past its
+//! maximum age.
+//!
+//! **P6** If the driver reports its end or is proved dead (E3) after the hand-out, while the
+//! context is still `STARTED`, no job was written for it. One transaction clears the owner as in
+//! J5, sets the mark `lost_spare` and records a launch. The mark allows that once. It is no
+//! restart, but E14 ends the spare's executors. If all servers are drained, the creation fails.
+//!
+//! **P7** A spare for an application refuses to start warm if its JVM finds that a run would differ
+//! from a cold one. After three such ends in a row, the holder creates no further spare of that
+//! name. The count is in its memory, and begins again when its server gives it pools, as after a
+//! reload. Any other failure may pass by itself, so it only has the back-off of P1.
+//!
+//! # Beside older releases
+//!
+//! A holder from before spares neither fills a pool nor hands out. It makes a ready spare
+//! `RUNNING`; such a spare may have had jobs, so the next holder stops it. A driver of that age
+//! never says `unclaimed`, so its spare is never handed out and runs into `context-init-timeout`.
+//!
+//! A holder of 0.4.0 fails the creation instead of applying P6. If a driver of 0.4.0 takes the new
+//! launch, it leaves the spare's idle executors to the cluster manager, and the context's stored
+//! Spark configuration stays the spare's.
+//!
+//! Until its hand-out, a spare for an application has `doyen.engine = warm-application`. A driver
+//! of 0.4.0 refuses that, and so never runs an application with the settings of a pool. A server of
+//! 0.4.0 gives an application no fit.
 
 use super::calls::{accept_creation, new_context, stopping, take_name};
 use super::contexts::ContextRecords;

@@ -1,4 +1,12 @@
 //! Creates and revokes tokens (rule T1). Both can be repeated, so an unknown outcome is read again.
+//!
+//! # Rules
+//!
+//! **T1** A change reads `token-changes`, then all tokens. It commits under that version and that
+//! of `cluster`, and writes `token-changes`. After a refusal or an unknown outcome it reads and
+//! decides again. A revocation marks the record, and nothing takes the mark back. A creation
+//! deletes records that were revoked or have expired over 30 days ago. A token that came from a
+//! file keeps its record until it has expired, because a copy of that file may still have it.
 
 use super::list::{BATCH_MAX, Head, TokenList};
 use crate::jobs::sequence::{Host, Sequence};

@@ -1,4 +1,18 @@
 //! Brings a server's list of tokens up to date (rules T2 to T4).
+//!
+//! # Rules
+//!
+//! **T2** A server reads `token-changes` every second, and all tokens if it has changed. A list's
+//! age counts from the start of that check, on a clock that includes a suspend. A login waits for a
+//! check if the list is older than 3 s, or lacks its token. Only while checks fail does an older
+//! list admit, up to `stored-tokens-max-age`. A token that the store has a record of is decided by
+//! that record. Any other token of the token file is admitted once one check has succeeded.
+//!
+//! **T3** A check that finds neither `token-changes` nor a token stores those of
+//! `first-token-file`, in one transaction. `token-changes` is never deleted.
+//!
+//! **T4** A server remembers the revocations that it has seen, also across restarts. If a check
+//! lacks one, the list keeps it, and the server stores it again.
 
 use super::list::{BATCH_MAX, Head, TokenList};
 use crate::jobs::sequence::{Host, Sequence};

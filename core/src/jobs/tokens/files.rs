@@ -1,4 +1,9 @@
 //! Finds the servers whose token files differ (rule T5).
+//!
+//! # Rules
+//!
+//! **T5** A server with other members keeps a digest of its token file in `token-files`, under its
+//! incarnation. It reports the members with another digest.
 
 use crate::identity::{Address, Identity};
 use crate::jobs::sequence::{Host, Sequence};

@@ -6,6 +6,10 @@
 //! | [`TokenCheck`] | how a server brings its [`TokenList`] up to date |
 //! | [`Freshness`] | whether that list may still admit |
 //! | [`FileComparison`] | which servers have another token file |
+//!
+//! A login must not cost a read of the store, and a revocation must reach a server that was off. So
+//! each server keeps a list of all stored tokens, and knows how old that list is. The tests run the
+//! changes against each other, with a crash or an unknown outcome at every step.
 
 mod change;
 mod check;

@@ -1,5 +1,11 @@
-//! Livy's objects in a restore (rule L9): batches are kept and never launched, sessions are omitted, and
-//! the counters skip the numbers that the original may have given since.
+//! Livy's objects in a restore.
+//!
+//! # Rules
+//!
+//! **L9** A restore keeps batches but never launches them, and ends those without a job. It omits
+//! sessions, and does not start their contexts again. It raises each counter by one million, past
+//! the numbers that the original may have given since. Two restores of one backup give the same
+//! numbers.
 
 use super::SavedRecord;
 use crate::identity::ContextId;

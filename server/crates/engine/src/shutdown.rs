@@ -1,4 +1,11 @@
 //! Stops a server's drivers before it exits (`doyen.stop-drivers`, rule E15).
+//!
+//! # Rules
+//!
+//! **E15** With `doyen.stop-drivers`, a server that has left the cluster or was downed terminates
+//! the drivers that it launched, and waits for their exit. After 10 s it terminates their keepers,
+//! and after 5 s more it exits anyway. Each driver records a failure, which a restart policy
+//! covers.
 
 use super::attempt::{has_ended, open};
 use super::environment::ATTEMPT;

@@ -10,6 +10,11 @@
 //! | `main_task` | the loop that gives those notes to the environment and runs its events |
 //! | `machines` | what the environment does to machines and processes |
 //! | `pending`, `recording` | the conformance check |
+//!
+//! It uses madsim's tasks and clock, but Doyen's own network and timers, which are tested against
+//! Linux's behaviour. madsim's TCP refuses a connection into a partition at once and reveals a
+//! peer's death through one, which would make proof of death (S4) unrealistically easy. Its
+//! datagrams take at least a millisecond, and its timers cannot be cancelled.
 
 mod adapters;
 mod machines;

@@ -201,7 +201,7 @@ async fn submits(
         let api = cluster.api(0);
         fill_slots(&api, &context).await?;
         // The first queued job makes the driver offer room, and the second lets the server learn of
-        // it (ADR 0022). So the measurement begins with an existing queue.
+        // it (J2). So the measurement begins with an existing queue.
         for _ in 0..QUEUE_BEGINS {
             api.start_job(&context, "quick", "quick", &json!({}))
                 .await?;

@@ -1,16 +1,14 @@
-//! Every cited rule of the protocol is defined in the book, and only once.
+//! Every cited rule of the protocol is defined in the code, and only once.
 //!
-//! A rule is defined by a line that begins with its name in bold. A citation is a word such as S5
-//! whose letter has rules, or the same in lower case at the start of a function's name.
+//! A citation is a word such as S5 whose letter has rules, or the same in lower case at the start
+//! of a function's name. [`rules`] says how a rule is defined.
 
+use super::rules::{self, Rule};
 use super::{Complaint, Source};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-
-/// The paths of the pages that define rules begin with this.
-const PROTOCOL: &str = "docs/src/internals/protocol";
 
 /// The folders and extensions of the files that cite rules, beside Rust files and pages.
 const DATA_FILES: [(&str, &str); 5] = [
@@ -21,7 +19,8 @@ const DATA_FILES: [(&str, &str); 5] = [
     ("tests/corpus", "toml"),
 ];
 
-/// Checks these sources, which include the protocol's pages, and the data files below `root`.
+/// Checks these sources, the data files below `root`, and the book's list of rules. With
+/// `UPDATE_BOOK` in the environment, it writes that list.
 pub(super) fn check<'a>(
     root: &Path,
     sources: impl Iterator<Item = &'a Source>,
@@ -29,7 +28,11 @@ pub(super) fn check<'a>(
     let data = data_files(root)?;
     let mut sources: Vec<&Source> = sources.collect::<Vec<_>>();
     sources.extend(&data);
-    check_sources(&sources)
+    let defined = rules::defined(&sources);
+    let mut complaints = check_sources(&defined, &sources)?;
+    let update = std::env::var_os("UPDATE_BOOK").is_some();
+    complaints.extend(rules::check_page(root, &defined, update)?);
+    Ok(complaints)
 }
 
 fn data_files(root: &Path) -> Result<Vec<Source>> {
@@ -50,30 +53,25 @@ fn data_files(root: &Path) -> Result<Vec<Source>> {
     Ok(files)
 }
 
-fn check_sources(sources: &[&Source]) -> Result<Vec<Complaint>> {
+fn check_sources(defined: &[Rule<'_>], sources: &[&Source]) -> Result<Vec<Complaint>> {
     let mut complaints = Vec::new();
-    let mut rules = BTreeSet::new();
-    for page in sources
-        .iter()
-        .filter(|page| page.path.starts_with(PROTOCOL))
-    {
-        for (number, line) in (1..).zip(page.text.lines()) {
-            if let Some(rule) = definition(line)
-                && !rules.insert(rule)
-            {
-                let text = format!("rule {rule} is defined twice: give this one a new number");
-                complaints.push(Complaint::new(&page.path, number, text));
-            }
+    let mut names = BTreeSet::new();
+    for rule in defined {
+        if !names.insert(rule.name) {
+            let name = rule.name;
+            let text = format!("rule {name} is defined twice: give this one a new number");
+            complaints.push(Complaint::new(rule.path, rule.line, text));
         }
     }
-    ensure!(!rules.is_empty(), "{PROTOCOL} defines no rule");
-    let letters: BTreeSet<&str> = rules.iter().map(|rule| &rule[..1]).collect();
+    ensure!(!names.is_empty(), "no module defines a rule");
+    let letters: BTreeSet<&str> = names.iter().map(|name| &name[..1]).collect();
     for source in sources {
         for (number, line) in (1..).zip(source.text.lines()) {
             for rule in citations(line) {
-                if letters.contains(&rule[..1]) && !rules.contains(rule.as_str()) {
+                if letters.contains(&rule[..1]) && !names.contains(rule.as_str()) {
                     let text = format!(
-                        "there is no rule {rule}: cite one of {PROTOCOL}.md, or use another name"
+                        "there is no rule {rule}: cite one of {}, or use another name",
+                        rules::PAGE
                     );
                     complaints.push(Complaint::new(&source.path, number, text));
                 }
@@ -81,11 +79,6 @@ fn check_sources(sources: &[&Source]) -> Result<Vec<Complaint>> {
         }
     }
     Ok(complaints)
-}
-
-fn definition(line: &str) -> Option<&str> {
-    let (name, _) = line.strip_prefix("**")?.split_once("**")?;
-    is_rule_name(name).then_some(name)
 }
 
 fn citations(line: &str) -> Vec<String> {
@@ -97,20 +90,13 @@ fn citations(line: &str) -> Vec<String> {
         let word = word.strip_suffix("'s").unwrap_or(word);
         if previous == "fn" {
             let parts = word.split('_').map(str::to_ascii_uppercase);
-            cited.extend(parts.take_while(|part| word.contains('_') && is_rule_name(part)));
-        } else if is_rule_name(word) {
+            cited.extend(parts.take_while(|part| word.contains('_') && rules::is_name(part)));
+        } else if rules::is_name(word) {
             cited.push(word.to_owned());
         }
         previous = word;
     }
     cited
-}
-
-fn is_rule_name(word: &str) -> bool {
-    matches!(
-        word.as_bytes(),
-        [b'A'..=b'Z', b'1'..=b'9'] | [b'A'..=b'Z', b'1'..=b'9', b'0'..=b'9']
-    )
 }
 
 #[cfg(test)]
@@ -120,8 +106,8 @@ mod tests {
 
     /// The complaints about a file, in a protocol with one rule.
     fn complaints(path: &str, text: &str) -> Vec<String> {
-        let page = source("docs/src/internals/protocol.md", "**S1** A rule.");
-        let found = check_sources(&[&page, &source(path, text)]).unwrap();
+        let sources = [&source("s.rs", "//! **S1** A rule."), &source(path, text)];
+        let found = check_sources(&rules::defined(&sources), &sources).unwrap();
         found.iter().map(ToString::to_string).collect()
     }
 
@@ -132,7 +118,7 @@ mod tests {
             ("assert!(held, \"S2: fenced\");", "S2"),
             ("// S2's fence", "S2"),
             ("async fn s1_s2_fence() {", "S2"),
-            ("**S2** outside of the protocol", "S2"),
+            ("**S2** outside of a module's comment", "S2"),
         ] {
             let found = complaints("a.rs", &format!("\n{line}"));
             assert_eq!(found.len(), 1, "{line}: {found:?}");
@@ -149,13 +135,13 @@ mod tests {
 
     #[test]
     fn duplicate_rule() {
-        let found = complaints("docs/src/internals/protocol/b.md", "**S1** Another.");
+        let found = complaints("b.rs", "//! **S1** Another.");
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].contains("b.md:1: rule S1 is defined twice"));
+        assert!(found[0].contains("b.rs:1: rule S1 is defined twice"));
     }
 
     #[test]
     fn no_rules() {
-        assert!(check_sources(&[&source("a.rs", "// S1")]).is_err());
+        assert!(check_sources(&[], &[&source("a.rs", "// S1")]).is_err());
     }
 }

@@ -6,6 +6,7 @@ mod crates;
 mod directions;
 mod docs;
 mod old_paths;
+mod rules;
 mod skips;
 mod source;
 mod tuple_lets;

@@ -1,4 +1,10 @@
 //! Answers reads from an earlier response while the store is unavailable (rule B3).
+//!
+//! # Rules
+//!
+//! **B3** If the store does not respond to a client's read within one second, or within
+//! `store-timeout` plus 200 ms if that is longer, the server repeats its last response and marks it
+//! as stale.
 
 use super::reply::{self, CacheableBody, Failure, Outcome};
 use super::request::ApiRequest;

@@ -8,8 +8,18 @@
 //! | other names | libraries | yes |
 //! | `POST failure` | why the driver cannot start | yes |
 //!
-//! A launch is served only while its [`Offer`] exists, so an application that comes late exits.
-//! The port has no TLS: a worker checks program and libraries against checksums that come another way.
+//! # Rules
+//!
+//! **M5** The submitting server serves a launch from its staging port, and only until a driver has
+//! taken the context or the launch is over. An application that comes later exits. The *package*
+//! holds the configuration, the files that it names, and secret settings. It is served once,
+//! encrypted with AES-256-GCM under a key for this submission alone, which the manager passes in
+//! the JVM's environment.
+//!
+//! The port has no TLS, so a worker checks program and libraries before it runs them. The manager
+//! passes the program's SHA-256 in the environment too, and the package has those of the libraries.
+//! The jar that makes this check does not cross the port, except on a standalone cluster without a
+//! shared directory.
 
 use super::jar_dir::SharedJars;
 use super::package::sha256_of;

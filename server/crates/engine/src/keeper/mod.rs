@@ -1,11 +1,45 @@
 //! `doyen keeper`: starts the children of one driver and ends them with it (rule E4).
 //!
 //! Standard input is a socket pair to the driver, standard output is the driver's lock (E3), and
-//! standard error is the driver's log. The keeper is a subreaper, so it adopts its children's
-//! orphans. When the socket closes, because the driver has ended in any way, the keeper kills all
-//! its descendants and exits after the last one. It does the same, without a grace period, when the
-//! driver's lease expires (E7). It finds processes by descent and by process group, and uses no
-//! cgroup.
+//! standard error is the driver's log. The keeper finds processes by descent and by process group,
+//! and uses no cgroup.
+//!
+//! # Rules
+//!
+//! **E4** The keeper starts the engine and all jobs. It is a subreaper, so it adopts their orphans.
+//! When its socket closes, because the driver has ended in any way, it kills all its descendants
+//! and exits after the last one. So no engine process outlives its driver by more than 5 s. It does
+//! the same, without a grace period, when the driver's lease expires (E7). If the keeper dies or
+//! hangs, the driver kills every process that carries the attempt's mark (E3) or is in its session,
+//! before it reports its end. If both die, a server on that host kills the processes with the mark.
+//!
+//! The keeper exits with 0 only when `wait` says that it has no child, and so no descendant. If the
+//! driver has no child either, it notes a *clean end* in the lock file. So the ordinary end of a
+//! job or a context does not read the host's process table. These cases do:
+//!
+//! - The driver or the keeper was killed.
+//! - The driver still has a helper, such as a compiler, or has run `spark-env.sh` without the
+//!   keeper.
+//! - A context ends in cluster mode, where the JVM's children do not descend from the keeper.
+//! - The keeper must kill processes that remain, and they keep forking, or the kernel lacks
+//!   `CONFIG_PROC_CHILDREN`.
+//!
+//! Each way in which the holder concludes that an attempt has ended (E6) rests on an assumption:
+//!
+//! | the holder concludes it from | assumption | if that does not hold |
+//! | --- | --- | --- |
+//! | the driver's own report | the keeper, as subreaper, has reaped every descendant; a process with SIGKILL pending runs no more code | a system call that hangs in the kernel may still complete |
+//! | proof in the server's PID namespace (E3) | `flock` works in the data directory. A job that outlives driver *and* keeper has kept its mark or its session, and `/proc` lists it | a job that changed both, or that `hidepid` hides from the server, runs on unseen |
+//! | proof of a container's end (E3) | the container's first process is the server, or a wrapper such as `tini` that exits with it. The kernel then kills the rest | under a wrapper that stays, jobs run on if server, driver and keeper were all killed |
+//! | proof of a reboot (E3) | no two machines share a machine id, a host name and a data directory whose locks they do not share | the driver on the other machine runs on until it reads its record |
+//! | the cluster manager's report (M3) | the worker has reaped the JVM, and M2 has ended the rest | see M3 |
+//! | the lease (E7) | the keeper lives and runs, and both clocks advance at nearly the same rate | old jobs run on, and the next attempt does not wait for them |
+//! | `driver-lost-after` (E8) | the driver runs, and so stops its engine first | the engine of a paused driver runs on until a server kills it. Without a policy no next attempt starts |
+//! | a forced deletion (E13) | none | the engine may run beside a new context of that name |
+//! | a launch that failed or that no driver took | none: no engine has started, and a late driver is fenced (E2) | |
+//!
+//! None of this covers executors: E14 ends them. Processes that a job has some other service start,
+//! such as `at` or a container engine, belong to no attempt.
 
 pub(super) mod background;
 mod children;

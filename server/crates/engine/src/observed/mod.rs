@@ -3,6 +3,14 @@
 //! The report of a job's end is held back until its log and objects are stored, so a client that
 //! sees the end finds both. A slow store delays the report by `HOLD_MAX` at most, and that of an
 //! application by `OUTPUT_HOLD_MAX` more.
+//!
+//! A server could stream a log from the driver's files, but a driver may run on a host without a
+//! server, serves no requests, and can vanish with its disk. So drivers copy output to the shared
+//! stores: up to 4 KiB in a record, the rest in segments of up to 256 KiB. That costs a delay of
+//! about a second, and one commit a second for each log that grows. No decision depends on these
+//! records, so they are written outside `core` and have no fence. Each names its attempt, and an
+//! earlier attempt never overwrites a later one. The holder deletes them within about an hour after
+//! their job or context (O5).
 
 mod application;
 mod files;

@@ -12,6 +12,15 @@
 //!   meta.sqlite -wal -shm  the records
 //!   store.log  .1 .2 .3    the store process's log, rotated
 //! ```
+//!
+//! Each commit is synced before its response. Other designs were rejected:
+//!
+//! | alternative | why not |
+//! | --- | --- |
+//! | all processes open SQLite | when measured, 4 to 28 % of SIGSTOPs hit the holder of the write lock |
+//! | LMDB | writers block behind a paused one without a timeout |
+//! | redb, fjall | also single-process, and similarly fast; SQLite opens with common tools |
+//! | the singleton holder serves the database | it would be unavailable exactly during a failover |
 
 mod client;
 mod connection;

@@ -22,6 +22,11 @@
 //! | a response is lost | `Unknown`; the caller reads the record, and looks for its transaction's id |
 //! | a request costs far more than an operation in it | `batch.rs` batches the waiting transactions |
 //! | a parent folder is missing | it is created ahead of the transaction, on the same connection |
+//!
+//! The `=` lets a record and a folder share a name. A folder is not created inside the transaction,
+//! because that would fail if it exists. The absence of a record is guarded by a create and a
+//! delete. If a batch of independent transactions is refused, they are sent again singly. Recursive
+//! watches replace one watch for each record.
 
 mod access;
 mod batch;

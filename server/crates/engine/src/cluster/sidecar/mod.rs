@@ -7,6 +7,25 @@
 //! ```
 //!
 //! It is a process of its own because either of the two may be paused when the other one ends.
+//!
+//! # Rules
+//!
+//! **M2** The *sidecar* is the JVM's child and the driver's parent. The keeper's *stand-in* holds a
+//! socket to it. When one of JVM, stand-in and driver ends, the sidecar ends the rest, even if they
+//! are paused:
+//!
+//! ```text
+//! 0 s  the first one ends; if it is the stand-in, the JVM gets SIGSTOP
+//!  ├── the driver records the end and exits in time; the JVM is then killed
+//!  │    ├── at once, if the stand-in ended first
+//!  │    ├── after 10 s, if it had stopped Spark as asked
+//!  │    └── after 1 s otherwise
+//! 3 s  the driver has not exited: the JVM is killed, by pidfd
+//! 5 s  the driver is killed
+//! ```
+//!
+//! Under SIGSTOP the JVM runs no job, but its container still holds the driver. If the sidecar
+//! dies, the JVM halts and the driver sees its engine end.
 
 mod install;
 

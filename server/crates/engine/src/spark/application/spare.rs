@@ -1,8 +1,5 @@
 //! The engine of a spare for one application: it keeps a JVM warm until the hand-out (rule P5).
 //!
-//! The run is then prepared from its owner's settings alone, as a cold one is. The JVM is optional:
-//! if it has died or refuses the run, this driver starts a new one.
-//!
 //! The warm-up listens only on loopback, does not log in to Hadoop, and uses none of the site's
 //! executors, event logs, listeners, extensions, metastore or Log4j appenders. `WarmFit.scala`
 //! lists what makes a run cold. These differences from a cold run remain:
@@ -16,6 +13,16 @@
 //! | the JVM's command line | it does not name the application |
 //! | `--env` | native code lacks the variables; the run is warned if it loads a library that names one, unless that file was deleted |
 //! | a system property that the application sets, and a library reads once | it may come too late, with a warning |
+//!
+//! # Rules
+//!
+//! **P5** A spare for an application is handed out like any other (P2). Its fit has
+//! `doyen.engine = application`, which no other context can have, and omits the settings that a run
+//! brings along. Its driver prepares the run from the owner's settings alone, as for a cold run,
+//! and offers it to the warm JVM. The JVM answers before it runs anything. If it has died or
+//! refuses the run, the driver starts a new JVM, but only after the warm one has exited without
+//! accepting, so no run happens twice. Before the hand-out, the driver replaces a JVM that dies, up
+//! to three times.
 
 use super::client::Submitter;
 use super::warm_jvm::{WarmJvm, announce_cold};

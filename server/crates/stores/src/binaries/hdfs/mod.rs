@@ -34,6 +34,11 @@
 //! New files follow `dfs.replication` and `dfs.blocksize`. An open file counts a whole block for
 //! each replica against a quota. The client delegates forwardable Kerberos tickets to the NameNode;
 //! `kadmin.local modprinc -allow_forwardable PRINCIPAL` prevents that.
+//!
+//! spark-jobserver writes `<dir>/<hash>` in place, so a crash leaves a truncated file that looks
+//! complete. Doyen renames a complete file into place, without overwriting. HDFS has no conditional
+//! delete, so an old object is renamed away, checked again, and restored if an upload renewed it
+//! meanwhile. Ages come from the NameNode's clock.
 
 mod dial;
 mod failure;
