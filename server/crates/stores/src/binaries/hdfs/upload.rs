@@ -145,7 +145,7 @@ async fn begin(
             return Ok((file, replicas.and(wanted)));
         };
         tracing::debug!(
-            ?failure,
+            trouble = ?failure,
             ?replicas,
             "retrying an HDFS write with a new file"
         );
