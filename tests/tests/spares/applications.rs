@@ -9,7 +9,7 @@ use doyen_tests::fixtures::{Fixture, SOON, drivers};
 use doyen_tests::http::Call;
 use doyen_tests::program::Release;
 use doyen_tests::running::{self, ChildProcess, Fault};
-use doyen_tests::{livy, procfs, wait};
+use doyen_tests::{cli, livy, procfs, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -64,7 +64,8 @@ impl MockedPool {
         let folder = tempfile::tempdir_in(self.spark.path()).unwrap().keep();
         let file = folder.join("script.py");
         fs::write(&file, script).unwrap();
-        let mut command = self.cluster.doyen_at(0, "run");
+        let mut command = cli::doyen("run");
+        command.args(["--url", &self.api.client().url("")]);
         command.args(options.split_whitespace()).arg(file);
         ChildProcess::start(command, &folder, "run").unwrap()
     }
