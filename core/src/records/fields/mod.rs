@@ -38,6 +38,13 @@ macro_rules! fields {
         // A field without a row is "missing in initializer" here.
         const _: fn($record) -> $record = |record| $record { $($field: record.$field,)+ };
 
+        #[deny(unreachable_patterns, reason = "two fields have the same stored name")]
+        const _: fn(&str) = |name| match name {
+            $(stringify!($field) => {})+
+            $($($name => {})+)?
+            _ => {}
+        };
+
         impl Table for $record {
             const SHAPE: Shape = Shape::Object(
                 &[],
@@ -89,5 +96,11 @@ macro_rules! shared_fields {
             }
         }
     )+};
+    ($($incomplete:tt)*) => {
+        compile_error!(
+            "a row is incomplete; write `field: shape, by Writer;`, or for an extension \
+             `CONSTANT: type = \"name\", shape, by Writer;`"
+        );
+    };
 }
 use shared_fields;

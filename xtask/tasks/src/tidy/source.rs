@@ -23,6 +23,9 @@ const NOT_SIMULATED: [(&str, &str); 2] = [
     ("getrandom", "draw from the schedule's streams"),
 ];
 
+/// What would get past the login, the check of `Host` and the audit log.
+const NOT_IN_API: [(&str, &str); 1] = [("route(\"", "add a row to rest/routes.rs")];
+
 /// Checks a file.
 pub(super) fn check(source: &Source) -> Vec<Complaint> {
     let mut complaints = Vec::new();
@@ -37,6 +40,9 @@ pub(super) fn check(source: &Source) -> Vec<Complaint> {
         // The command line measures real time.
         _ if path.starts_with("sim/src/cli/") => ("", [].as_slice()),
         _ if path.starts_with("sim/src/") => ("what is simulated", NOT_SIMULATED.as_slice()),
+        _ if path.starts_with("server/crates/api/src/") && !path.contains("/tests/") => {
+            ("the API", NOT_IN_API.as_slice())
+        }
         _ => ("", [].as_slice()),
     };
     for (index, line) in text.lines().enumerate() {
@@ -167,6 +173,11 @@ mod tests {
                 "`std::thread`",
             ),
             ("core/src/a.rs", "//! A.\nuse tokio::time;\n", "`tokio`"),
+            (
+                "server/crates/api/src/a.rs",
+                "//! A.\nrouter.route(\"/a\", get(a));\n",
+                "add a row",
+            ),
             (
                 "sim/src/world/a.rs",
                 "//! A.\ngetrandom::u64();\n",

@@ -66,6 +66,18 @@ macro_rules! routes {
                 match self { $(Self::$name => $description),* }
             }
         }
+
+        #[deny(unreachable_patterns, reason = "two rows have the same method and path")]
+        const _: fn(&str) = |route| match route {
+            $(concat!(stringify!($method), " ", $path) => {})*
+            _ => {}
+        };
+    };
+    ($($incomplete:tt)*) => {
+        compile_error!(
+            "a row is incomplete; write `Name: METHOD \"/path\", permission, Demand, Content, Charge, \
+             handler, description;`"
+        );
     };
 }
 
@@ -290,4 +302,20 @@ fn descriptions() -> impl Iterator<Item = (&'static Route, Description)> {
     OPERATIONS
         .iter()
         .map(|operation| (operation.route(), operation.describe()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `/jobs/count` must stand before `/jobs/{id}`.
+    #[test]
+    fn no_row_hides_a_later_one() {
+        for route in ROUTES {
+            let segments = route.path.split('/').filter(|segment| !segment.is_empty());
+            let segments: Vec<_> = segments.map(str::to_owned).collect();
+            let found = Operation::find(&route.method, &segments).unwrap();
+            assert_eq!(found.route().path, route.path);
+        }
+    }
 }
