@@ -135,3 +135,17 @@ fn r9_preferred_side_needs_no_guard() {
     let replacement = ["put cluster@0", "check singleton@0"];
     assert_eq!(world.written(&cluster_key()), [replacement]);
 }
+
+/// A preferred side that can only announce must not hold up the others for ever.
+#[test]
+fn r9_guard_ends_with_yielding() {
+    let mut world = announced_without(&[1, 2, 3, 4]);
+    for _ in 0..37 {
+        side_announces(&mut world, &[1, 2], 3);
+        world.pass(secs(1));
+    }
+    assert_eq!(world.members(), ALL.map(s));
+    world.pass(secs(2));
+    let replacement = ["put cluster@0", "check singleton@0"];
+    assert_eq!(world.written(&cluster_key()), [replacement]);
+}
