@@ -109,6 +109,20 @@ async fn doctor_warns_of_unwatched_sessions() {
     assert!(report.contains("track_activities = on"), "{report}");
 }
 
+#[needs(Postgres)]
+#[tokio::test]
+async fn doctor_fails_on_two_stores() {
+    let server = server().await;
+    let url = server.url(server.port);
+    super::commit(&super::open(&url, super::STORE_CALL), "a").await;
+    let dump = "INSERT INTO doyen_store SELECT 'dumped', format, stamp FROM doyen_store";
+    server.sql(dump).unwrap();
+    let settings = format!("doyen {{ store = postgres, postgres.url = {url:?} }}");
+    let report = crate::connections::list::doctor("store", &settings, &[]).await;
+    assert!(report.to_lowercase().starts_with("fail"), "{report}");
+    assert!(report.contains("two stores"), "{report}");
+}
+
 /// Debian 12 has PgBouncer 1.18. A later one in `PATH` also gets the timeout for one user.
 #[needs(Heavy, Postgres, PgBouncer)]
 #[tokio::test]

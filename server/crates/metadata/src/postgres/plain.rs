@@ -1,10 +1,12 @@
 //! A connection to the primary for the binary store and `doyen import`.
 
 use super::PostgresOptions;
-use super::connect::Connection;
+use super::connect::{Connection, text};
 use super::diagnosis::blockage;
+use super::history::MIXED;
 use super::problem::{Problem, explain};
 use super::silence::{self, Sweeps};
+use doyen_support::health::Cause;
 use std::io::{self, ErrorKind};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
@@ -42,7 +44,15 @@ impl PlainConnection {
 
     /// The problem that blocks all commits, if any.
     pub async fn blockage(&self) -> Option<Problem> {
-        Some(blockage(self.client()).await?.at(&self.0.host))
+        let problem = match blockage(self.client()).await {
+            Some(problem) => problem,
+            None => {
+                // The table is missing until the first server has started.
+                let is_mixed = text(self.client(), "SELECT count(*) > 1 FROM doyen_store").await;
+                (is_mixed.ok()? == "t").then(|| Problem::new(Cause::CommitsBlocked, MIXED))?
+            }
+        };
+        Some(problem.at(&self.0.host))
     }
 
     /// The kind is `ConnectionAborted` if another connection may succeed: this one broke, or its
