@@ -425,6 +425,8 @@ async fn check_differing_files(settings: &str, server: usize, refusal: &str) {
         cluster.start_server(server).unwrap();
     }
     cluster.wait_up(&[0, 1]).await.unwrap();
+    // Before any server has compared the files by itself.
+    assert_fails(&run(&cluster, server, &admin[0], "offboard ann"), refusal);
     let until_reported = async |is_expected: bool| {
         for server in [0, 1] {
             let reported = wait::until("the report", SOON, async || {

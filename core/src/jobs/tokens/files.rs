@@ -3,9 +3,10 @@
 //! # Rules
 //!
 //! **T5** A server with other members keeps a digest of its token file in `token-files`, under its
-//! incarnation. It reports the members with another digest.
+//! incarnation. It reports the members with another digest. A revocation of all of a user's tokens
+//! compares them again, and fails unless every reachable member has reported the same.
 
-use crate::identity::{Address, Identity};
+use crate::identity::Identity;
 use crate::jobs::sequence::{Host, Sequence};
 use crate::records::Rest;
 use crate::records::layout::Layout;
@@ -22,8 +23,18 @@ struct FilesRecord {
     rest: Rest,
 }
 
-/// Stores this server's digest, and ends with the other servers that have reported another.
-pub type FileComparison = Sequence<Infallible, Infallible, Result<Vec<Address>, String>>;
+/// The other servers that may admit tokens which this one does not know.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct OtherFiles {
+    /// They have reported another digest.
+    pub differing: Vec<Identity>,
+    /// They have reported none: they have just started, or are of a release without reports.
+    pub unreported: Vec<Identity>,
+}
+
+/// Stores this server's digest, and compares it with those of the others.
+pub type FileComparison = Sequence<Infallible, Infallible, Result<OtherFiles, String>>;
 
 impl FileComparison {
     /// `others` are the other servers among the members. `id` must be unique.
@@ -44,9 +55,9 @@ async fn compare(
     own: (Identity, String),
     others: Vec<Identity>,
     id: TransactionId,
-) -> Result<Vec<Address>, String> {
+) -> Result<OtherFiles, String> {
     if others.is_empty() {
-        return Ok(Vec::new());
+        return Ok(OtherFiles::default());
     }
     let key = layout.token_files();
     let found = host.read(Query::keys([key.clone()])).await?;
@@ -56,9 +67,14 @@ async fn compare(
     let mut record = record.unwrap_or_default();
     let is_reported = record.digests.contains(&own);
     record.digests.retain(|(server, _)| others.contains(server));
-    let differing = record.digests.iter().filter(|(_, digest)| *digest != own.1);
-    let differing = differing.map(|(server, _)| server.address.clone());
-    let differing: Vec<_> = differing.collect();
+    let mut files = OtherFiles::default();
+    for other in others {
+        match record.digests.iter().find(|(server, _)| *server == other) {
+            None => files.unreported.push(other),
+            Some((_, digest)) if *digest != own.1 => files.differing.push(other),
+            Some(_) => {}
+        }
+    }
     if !is_reported {
         record.digests.push(own);
         let transaction = Transaction::new(id);
@@ -70,5 +86,5 @@ async fn compare(
         })
         .await;
     }
-    Ok(differing)
+    Ok(files)
 }

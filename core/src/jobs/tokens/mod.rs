@@ -21,6 +21,6 @@ mod tests;
 
 pub use change::{Selection, TOKENS_MAX, TokenChange, TokenEdit, TokenError, USER_TOKENS_MAX};
 pub use check::{FIRST_TOKENS_MAX, TokenCheck};
-pub use files::FileComparison;
+pub use files::{FileComparison, OtherFiles};
 pub use freshness::{CHECK_INTERVAL, FRESH_FOR, Freshness, Standing};
 pub use list::TokenList;

@@ -13,7 +13,6 @@ use crate::store::key::Key;
 use crate::store::model::StoreModel;
 use crate::store::transaction::{CommitOutcome, ReadOutcome, Transaction, TransactionId};
 use crate::time::{Stamp, Time};
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -392,15 +391,15 @@ fn only_members_files_are_compared() {
     let mut compare = |own: &Identity, digest: &str, other: &Identity| {
         let own = (own.clone(), digest.to_owned());
         let task = FileComparison::new(layout(), own, vec![other.clone()], site.id());
-        let differing = site.run(task).unwrap().into_iter();
-        differing.map(|it| it.port()).collect::<BTreeSet<_>>()
+        let files = site.run(task).unwrap();
+        (files.differing.len(), files.unreported.len())
     };
     let a = server(1, 1);
     let b = server(2, 1);
     let restarted = server(2, 2);
-    assert!(compare(&a, "new", &b).is_empty());
-    assert_eq!(compare(&b, "old", &a), [1].into());
-    assert_eq!(compare(&a, "new", &b), [2].into());
-    assert!(compare(&a, "new", &restarted).is_empty());
-    assert!(compare(&restarted, "new", &a).is_empty());
+    assert_eq!(compare(&a, "new", &b), (0, 1));
+    assert_eq!(compare(&b, "old", &a), (1, 0));
+    assert_eq!(compare(&a, "new", &b), (1, 0));
+    assert_eq!(compare(&a, "new", &restarted), (0, 1));
+    assert_eq!(compare(&restarted, "new", &a), (0, 0));
 }

@@ -1,10 +1,9 @@
-//! Keeps this server's list of stored tokens up to date, and compares the servers' token files.
+//! Keeps this server's list of stored tokens up to date.
 
 use crate::catalog::transaction_id;
 use crate::{Error, Service};
 use doyen_auth::StoredTokens;
-use doyen_core::identity::Role;
-use doyen_core::jobs::tokens::{CHECK_INTERVAL, FileComparison, TokenCheck, TokenList};
+use doyen_core::jobs::tokens::{CHECK_INTERVAL, TokenCheck, TokenList};
 use doyen_core::records::tokens::TokenRecord;
 use doyen_support::task_runner::run_task;
 use doyen_support::time::since_boot;
@@ -140,26 +139,4 @@ fn write(file: &Path, revoked: &[TokenRecord]) -> io::Result<()> {
     new.as_file().sync_all()?;
     new.persist(file)?;
     Ok(())
-}
-
-/// Reports this server's token file to the others (T5).
-pub(crate) async fn evidence_of_different_files(service: &Service) -> Result<Vec<String>, Error> {
-    let digest = match &service.extras.logins {
-        Some(logins) => logins.token_file_digest().await,
-        None => None,
-    };
-    let view = service.gateway.view();
-    let Some(digest) = digest.filter(|_| view.takes_calls) else {
-        return Ok(Vec::new());
-    };
-    let servers = view.members.iter().filter(|it| it.role == Role::Server);
-    let others = servers.map(|member| member.identity.clone());
-    let others: Vec<_> = others.filter(|other| *other != view.identity).collect();
-    let own = (view.identity.clone(), digest);
-    let mut task = FileComparison::new(service.layout()?, own, others, transaction_id(service));
-    let differing = run_task(&mut task, service, ready).await;
-    let differing = differing.map_err(Error::StoreUnavailable)?;
-    let own = &view.identity.address;
-    let line = |other| format!("{own} admits other tokens than {other}");
-    Ok(differing.iter().map(line).collect())
 }

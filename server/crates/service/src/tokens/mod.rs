@@ -1,8 +1,10 @@
 //! Lists, creates and revokes tokens. Without `all-users`, a caller reaches only their own.
 
 mod checks;
+mod files;
 
-pub(super) use checks::{evidence_of_different_files, start};
+pub(super) use checks::start;
+pub(super) use files::evidence_of_different_files;
 
 use crate::catalog::transaction_id;
 use crate::{Error, Service};
@@ -12,7 +14,6 @@ use doyen_core::jobs::tokens::{
     Selection, TOKENS_MAX, TokenChange, TokenEdit, TokenError, USER_TOKENS_MAX,
 };
 use doyen_core::records::tokens::TokenRecord;
-use doyen_support::health::{self, Cause};
 use doyen_support::task_runner::run_task;
 use std::future::ready;
 
@@ -88,14 +89,12 @@ pub async fn revoke(
         Err(_) if id.is_none() && list(service, caller, user).await?.is_empty() => Vec::new(),
         Err(error) => return Err(error),
     };
-    let mut problems = health::reported().into_iter();
-    let differing = problems.find(|problem| problem.cause == Cause::TokenFilesDiffer);
-    if let Some(problem) = differing.filter(|_| id.is_none() || revoked.is_empty()) {
+    if (id.is_none() || revoked.is_empty())
+        && let Some(doubt) = files::doubt_about_others(service).await?
+    {
+        let count = revoked.len();
         return Err(Error::Invalid(format!(
-            "revoked {} tokens, but {}, whose token file may have more: make the files equal, and \
-             repeat this",
-            revoked.len(),
-            problem.evidence
+            "revoked {count} tokens, but {doubt}"
         )));
     }
     if revoked.is_empty() && id.is_some() {

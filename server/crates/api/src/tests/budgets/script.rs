@@ -26,6 +26,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
+use tokio::task::JoinHandle;
 use tower::ServiceExt;
 use url::Url;
 
@@ -102,7 +103,10 @@ impl Script {
                 let replace =
                     |line: String, (name, value): (&String, &String)| line.replace(name, value);
                 let line = self.variables.iter().fold(line.trim().to_owned(), replace);
-                self.line(&routers[ENTRY_SERVER], &line).await;
+                match line.as_str() {
+                    "report-token-files" => self.report_token_files(&routers).await,
+                    line => self.line(&routers[ENTRY_SERVER], line).await,
+                }
             }
         });
     }
@@ -159,6 +163,25 @@ impl Script {
                 self.record(format!("{route} {note}").trim().to_owned(), AFTERMATH)
                     .await;
             }
+        }
+    }
+
+    /// Real servers report with their probes. These do when they look for a token in vain.
+    async fn report_token_files(&self, routers: &[Router]) {
+        let revoke = |router: &Router| {
+            let request = Request::delete("/tokens/ffffffffffff")
+                .header("host", "localhost")
+                .header(
+                    "authorization",
+                    format!("Bearer {}", self.token.as_ref().unwrap()),
+                );
+            tokio::spawn(router.clone().oneshot(request.body(Body::empty()).unwrap()))
+        };
+        let responses: Vec<_> = routers.iter().map(revoke).collect();
+        self.until(|_| responses.iter().all(JoinHandle::is_finished))
+            .await;
+        for response in responses {
+            assert_eq!(response.await.unwrap().unwrap().status(), 404);
         }
     }
 
