@@ -456,3 +456,13 @@ fn s4_proof_interrupts_wait_in_turn() {
     let is_by_proof = |event: &ClusterEvent| matches!(event, ClusterEvent::OfficeTaken { by, .. } if *by == TakenBy::Proof);
     assert!(world.events.iter().any(is_by_proof));
 }
+
+#[test]
+fn s5_new_roster_restarts_no_timer() {
+    let mut world = World::member(2, &[1, 2, 3], 1);
+    world.silence(&s(1));
+    world.pass(ms(500));
+    world.writes_roster(&[s(1), s(2)]);
+    world.pass(ms(250));
+    assert_eq!(challenges(&world), 1);
+}

@@ -1,11 +1,12 @@
 //! When the cluster's records are read, and reads whose result was seen before (rules B1, F9).
 
 use super::host::{Host, new_node};
+use crate::identity::ClusterId;
 use crate::input::Input;
 use crate::output::Output;
 use crate::records::layout::cluster_key;
 use crate::store::transaction::{CommitOutcome, Query, ReadOutcome, Snapshot};
-use crate::tests::world::layout;
+use crate::tests::world::{ID, layout};
 use crate::time::{Stamp, Time};
 use std::sync::Arc;
 
@@ -81,4 +82,12 @@ fn f9_empty_store_is_reported_once() {
     }
     let outputs = format!("{:?}", host.outputs);
     assert_eq!(outputs.matches("store is empty").count(), 1);
+}
+
+#[test]
+fn f9_watermark_remembers_only_its_cluster() {
+    let host = Host::new(&[1, 2], 2);
+    let watermark = host.node.watermark();
+    assert!(watermark.remembers(&ClusterId::new(ID)));
+    assert!(!watermark.remembers(&ClusterId::new("another")));
 }
