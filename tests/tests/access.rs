@@ -4,7 +4,7 @@ mod active_directory;
 mod certificates;
 mod configuration;
 mod console;
-mod engine_user;
+pub(crate) mod engine_user;
 mod isolation;
 mod kerberos;
 mod keycloak;

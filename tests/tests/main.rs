@@ -65,5 +65,6 @@ mod streams;
 mod texts;
 mod tls;
 mod upgrade;
+mod vanished;
 mod verbs;
 mod zookeeper;

@@ -188,7 +188,7 @@ fn launcher(
         .map(EngineUser::find);
     let user = user.transpose().map_err(Failure::usage)?;
     let keeper = KeeperCommand {
-        program: std::env::current_exe().map_err(Failure::failed)?,
+        program: doyen_support::own_program::path().map_err(Failure::failed)?,
         arguments: vec!["keeper".to_owned()],
         environment: user.map(EngineUser::adopt).unwrap_or_default(),
     };
@@ -229,7 +229,7 @@ fn launcher(
         variables.insert(UI_ADDRESS.into(), "127.0.0.1".into());
     }
     variables.insert(DATA_FILES.into(), address);
-    variables.insert(PROGRAM.into(), setup.keeper.program.display().to_string());
+    variables.insert(PROGRAM.into(), folder.program().display().to_string());
     let launcher = DriverLauncher::with_variables(setup, variables).map_err(Failure::failed)?;
     launcher.set_succession(succession(config, args));
     launcher.set_context_defaults(&config.contexts.defaults.to_string());

@@ -241,7 +241,7 @@ fn launcher(
     surroundings: watch::Receiver<Surroundings>,
     port: &AttemptPort,
 ) -> Result<ClusterLauncher, Failure> {
-    let program = std::env::current_exe().map_err(Failure::failed)?;
+    let program = doyen_support::own_program::path().map_err(Failure::failed)?;
     let settings = config.settings();
     let mut variables = BTreeMap::new();
     let (file, overrides, issuer) = match config.contexts.driver_access {

@@ -34,6 +34,7 @@ use std::process::ExitCode;
 /// Reads the command line and does what it says. Wrong usage exits with 2.
 #[must_use]
 pub fn main() -> ExitCode {
+    doyen_support::own_program::remember();
     let cli = parse();
     let _log = match logging::start(cli.log_format, log_of(&cli.verb)) {
         Ok(log) => log,

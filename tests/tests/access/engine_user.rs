@@ -24,7 +24,7 @@ touch own "$TMPDIR/own" || exit 1
 echo "{\"user\": \"$(id -un) $USER $LOGNAME\", \"home\": \"$HOME\", \"readable\": \"$readable\"}" >&3
 "#;
 
-pub(super) async fn isolated(builder: Builder) -> Fixture {
+pub(crate) async fn isolated(builder: Builder) -> Fixture {
     let mut cluster = builder.settings("doyen.engine-user = nobody").prepare();
     fs::set_permissions(cluster.path(), Permissions::from_mode(0o755)).unwrap();
     fs::set_permissions(&cluster.server(0).config, Permissions::from_mode(0o600)).unwrap();

@@ -26,7 +26,10 @@ use super::spark::{
 };
 use super::spark_view::SparkView;
 use super::target::TargetPolicy;
-use super::{application, environment, held, host_fault, job_defaults, kerberos, process_engine};
+use super::{
+    application, environment, held, host_fault, job_defaults, kerberos, process_engine,
+    program_link,
+};
 use async_trait::async_trait;
 use doyen_config::context_settings::restart;
 use doyen_core::identity::JobId;
@@ -281,6 +284,10 @@ impl Shared {
             super::keeper_client::require_sweep();
         }
         let started = job::make_folders(&self.folder)
+            .and_then(|()| match environment.contains_key(environment::PROGRAM) {
+                true => program_link::make(&self.folder, &setup.keeper.program),
+                false => Ok(()),
+            })
             .and_then(|()| Keeper::start(&setup.keeper, &setup.lock, &environment));
         let keeper = started.map_err(|e| {
             let error = refuse(format!("the engine cannot be started: {e}"));
@@ -449,6 +456,7 @@ impl Shared {
     ) -> EffectReport {
         let base = &engine.base;
         let made = unless_over(&control, async {
+            program_link::repair(&base.folder).await;
             let made = JobFiles::make(&base.folder, job, &*base.setup.binaries).await;
             let failed = |e| JobEnd::io("the job cannot be prepared", &e);
             let mut files = made.map_err(failed)?;

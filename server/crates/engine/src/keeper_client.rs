@@ -93,7 +93,8 @@ impl Keeper {
     ) -> io::Result<Arc<Self>> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
-        let mut child = tokio::process::Command::new(&command.program)
+        let keeper = doyen_support::own_program::command(&command.program);
+        let mut child = tokio::process::Command::from(keeper)
             .args(&command.arguments)
             .env_clear()
             .envs(environment)

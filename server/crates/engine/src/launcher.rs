@@ -18,6 +18,7 @@ use doyen_core::records::context::IntentNumber;
 use doyen_core::records::job::JobError;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::transport::attempts::AttemptPort;
+use doyen_support::own_program;
 use doyen_support::reloadable::Reloadable;
 use doyen_support::rotated::append;
 use std::collections::BTreeMap;
@@ -185,7 +186,7 @@ impl ServerLauncher {
         let log = folder.driver_log();
         let log =
             append(&log).map_err(|e| doyen_support::errors::named(&e, "cannot write", &log))?;
-        let mut child = tokio::process::Command::new(&self.program)
+        let mut child = tokio::process::Command::from(own_program::command(&self.program))
             .args(command.arguments())
             .env_clear()
             .envs(environment::named(&self.job_environment))

@@ -43,6 +43,7 @@ pub mod paths;
 mod pipe;
 mod process_engine;
 pub mod process_table;
+mod program_link;
 pub mod request_settings;
 mod result;
 mod shared_scan;

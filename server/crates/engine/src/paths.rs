@@ -72,6 +72,13 @@ impl DriverFolder {
         self.0.join("packages")
     }
 
+    /// Where jobs find this program.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn program(&self) -> PathBuf {
+        self.packages().join("doyen")
+    }
+
     /// The working directory of engine and jobs.
     #[must_use]
     pub fn work(&self) -> PathBuf {

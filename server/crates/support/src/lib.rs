@@ -17,6 +17,7 @@ pub mod lock;
 pub mod memory_limit;
 pub mod named_file;
 pub mod net;
+pub mod own_program;
 pub mod reloadable;
 pub mod retry;
 pub mod rotated;

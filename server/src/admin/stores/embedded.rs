@@ -26,7 +26,7 @@ impl Backend for Embedded {
         data_dir: &Path,
         watched: Watched,
     ) -> Result<Client, Failure> {
-        let program = std::env::current_exe().map_err(Failure::failed)?;
+        let program = doyen_support::own_program::path().map_err(Failure::failed)?;
         let store = EmbeddedStore::open_watching(data_dir, program, watched);
         let store = store.map_err(|error| match error {
             StoreError::NetworkFileSystem { .. } => Failure::usage(error),

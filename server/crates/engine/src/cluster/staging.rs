@@ -48,7 +48,7 @@ pub(super) const PACKAGE: &str = "package";
 pub(super) const FAILURE: &str = "failure";
 const PROGRAM: &str = "doyen";
 /// This path still leads to the running release if the file was replaced since the start.
-const OWN_PROGRAM: &str = "/proc/self/exe";
+const OWN_PROGRAM: &str = doyen_support::own_program::RUNNING;
 const FAILURE_BYTES_MAX: usize = 32 * 1024;
 const CHUNK_BYTES: usize = 256 * 1024;
 

@@ -185,7 +185,7 @@ impl Children {
 
     fn spawn(&self, spec: ChildSpec) -> anyhow::Result<(i32, Child)> {
         let role = Role::of(&spec);
-        let mut command = std::process::Command::new(&spec.program);
+        let mut command = doyen_support::own_program::command(&spec.program);
         command
             .args(&spec.arguments)
             .env_clear()

@@ -303,7 +303,7 @@ impl Dialler {
     fn spawn(&self) -> std::io::Result<Child> {
         let path = self.folder.path();
         let data_dir = path.parent().unwrap_or(path);
-        let mut command = Command::new(&self.program);
+        let mut command = Command::from(doyen_support::own_program::command(&self.program));
         command
             .arg("store")
             .arg("--data-dir")

@@ -11,6 +11,7 @@ use doyen_stores::binaries::s3;
 use doyen_support::errors::named;
 use doyen_support::net::client::{self, Proxy, Trust};
 use doyen_support::net::request::{self, RequestFailure};
+use doyen_support::own_program;
 use serde_json::Value;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -175,7 +176,7 @@ fn spawn(package: &Package, root: &Path, placed_file: &Path) -> io::Result<(Chil
         environment.insert("HADOOP_CONF_DIR".into(), hadoop.display().to_string());
     }
     let given = s3::variables_on_worker(package.variables.clone(), |name| std::env::var(name).ok());
-    let driver = Command::new(std::env::current_exe()?)
+    let driver = Command::from(own_program::command(&own_program::path()?))
         .args(command.arguments())
         .env_clear()
         .envs(environment)
