@@ -11,6 +11,7 @@ use doyen_core::output::ClusterEvent;
 use doyen_engine::cluster::ClusterMode;
 use doyen_engine::leftovers::keep_removing_every;
 use doyen_engine::spark::class_archive::keep_archive;
+use doyen_engine::spark::fetch_missing_libraries;
 use doyen_runtime::launcher::Launcher;
 use doyen_service::Followers;
 use doyen_service::contexts::spares::Spares;
@@ -59,7 +60,11 @@ pub(super) fn clean_up(
         "old folders",
         keep_removing_every(times.interval, data_dir.to_owned(), retention),
     );
-    tasks.spawn("class data archive", keep_archive(site.config.settings()));
+    let settings = site.config.settings();
+    tasks.spawn("the job API and the class data archive", async move {
+        fetch_missing_libraries(&settings).await;
+        keep_archive(settings).await;
+    });
     let killer = Killer::new(data_dir, metadata(), launcher);
     tasks.spawn("lost drivers", keep_killing(killer, handle()));
     tasks.spawn(

@@ -2,8 +2,39 @@
 
 use super::support::{Context, Spark, has, text};
 use doyen_tests::cli::{self, Run};
+use doyen_tests::fixtures::Fixture;
+use doyen_tests::jvm;
 use serde_json::json;
 
+/// A program that Cargo has built comes without the job API's libraries.
+#[needs(Spark, Jdk, Heavy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_fetches_the_libraries() {
+    let spark = Spark::three();
+    let [mirror, home] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for path in [
+        "com/typesafe/config/1.4.1/config-1.4.1.jar",
+        "org/scalactic/scalactic_2.12/3.1.4/scalactic_2.12-3.1.4.jar",
+    ] {
+        let served = mirror.path().join(path);
+        std::fs::create_dir_all(served.parent().unwrap()).unwrap();
+        std::fs::copy(jvm::folder().join(served.file_name().unwrap()), served).unwrap();
+    }
+    let central = format!("file://{}", text(mirror.path()));
+    let builder = Fixture::servers(1)
+        .env("SPARK_HOME", &spark.job_api.spark_home)
+        .env("XDG_DATA_HOME", home.path())
+        .env("DOYEN_MAVEN_CENTRAL", central)
+        .settings("spark.context-settings.context-init-timeout = 300s");
+    let cluster = spark.start(builder).await;
+    let context = Context::create(&cluster, "first", &[]).await;
+    let sum = context.result("examples", "examples.SumOfSquares", json!({"n": 3}));
+    assert_eq!(sum.await.as_f64(), Some(14.0));
+    assert!(cluster.data_dir().join("jvm/config-1.4.1.jar").exists());
+    context.stop(cluster).await;
+}
+
+/// The folder that `doyen.jvm-dir` names is the operator's to fill.
 #[needs(Spark, Jdk, Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_jvm_jobs_need_installation() {

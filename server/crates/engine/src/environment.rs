@@ -20,7 +20,7 @@ pub const UI_ADDRESS: &str = "DOYEN_SPARK_UI_ADDRESS";
 /// `<namespace>/<name>` of the server's pod, if it is in the cluster of `spark.master`.
 pub(crate) const POD: &str = "DOYEN_POD";
 
-const ALLOWED: [&str; 26] = [
+const ALLOWED: [&str; 27] = [
     "PATH",
     "HOME",
     "USER",
@@ -33,6 +33,7 @@ const ALLOWED: [&str; 26] = [
     "SPARK_DIST_CLASSPATH",
     "PYSPARK_PYTHON",
     "PYSPARK_DRIVER_PYTHON",
+    "PYTHONUSERBASE",
     "XDG_DATA_HOME",
     "SPARK_LOCAL_IP",
     "SPARK_LOCAL_HOSTNAME",

@@ -80,7 +80,7 @@ pub(super) async fn spark(server: &Settings, is_default: bool, has_connect: bool
         Finding::warning(
             "job-api",
             evidence,
-            "run `doyen jvm install` with this --config",
+            "start the server, which fetches it, or run `doyen jvm install` with this --config",
         )
     });
     if !is_cluster_mode(&server.context_defaults.to_string()) {

@@ -264,7 +264,8 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "spark.context-settings.python.executable",
         Name,
         "python3",
-        "Python interpreter for Python jobs: a path, or a name in PATH.",
+        "Python interpreter for Python jobs: a path, or a name in PATH. Unset, a server that a wheel \
+         has installed uses the Python of its environment.",
     ),
     key(
         "spark.context-settings",

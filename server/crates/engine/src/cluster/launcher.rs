@@ -8,7 +8,7 @@ use crate::launcher::Surroundings;
 use crate::managers::executors::{end_executors, unconfirmed};
 use crate::managers::manager::Target;
 use crate::request_settings::RequestSettings;
-use crate::spark::{Installation, JvmFolders, placed};
+use crate::spark::{Installation, JvmFolders, placed, server_python};
 use crate::target::{OwnSettings, Purpose, TargetPolicy};
 use crate::{environment, held, kerberos, managers};
 use anyhow::anyhow;
@@ -149,7 +149,7 @@ impl ClusterMode {
         let known = held(&self.installations).get(&home).cloned();
         let spark = match known.filter(|spark| spark.home.is_dir()) {
             Some(spark) => spark,
-            None => Installation::find(context, &server.python, &environment)
+            None => Installation::find(context, &server_python(server), &environment)
                 .await
                 .map_err(|why| anyhow!("cluster mode needs Spark on the servers too. {why}"))?,
         };
@@ -227,6 +227,7 @@ impl ClusterMode {
             let environment = environment::allowed();
             let data_dir = &self.setup.data_dir;
             let folders = JvmFolders::new(&defaults, data_dir, &spark, &environment);
+            folders.complete_libraries().await;
             let part = folders.prepare(&|step| tracing::info!("{step}")).await;
             part.map_err(|error| anyhow!("{error}"))
         };

@@ -1,5 +1,6 @@
 //! The Spark and the Java that a context runs on.
 
+use super::own_python::own_python;
 use crate::request_settings::RequestSettings;
 use doyen_config::Settings as ServerSettings;
 use doyen_jobs::host_path::HostPath;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::process::Command;
 
+const PYTHON_KEY: &str = "spark.context-settings.python.executable";
 /// Prints the folder of PySpark without importing it, which takes half a second.
 const FIND_PYSPARK: &str = "import importlib.util as u, os\n\
                             s = u.find_spec('pyspark')\n\
@@ -244,9 +246,15 @@ impl Installation {
 
 /// The Python of a context with default settings, whose PySpark may be its Spark.
 pub fn default_python(server: &ServerSettings) -> String {
-    let is_named = server.is_set("spark.context-settings.python.executable");
+    let is_named = server.is_set(PYTHON_KEY);
     let of_environment = std::env::var("PYSPARK_PYTHON").ok().filter(|_| !is_named);
-    of_environment.unwrap_or_else(|| server.python.clone())
+    of_environment.unwrap_or_else(|| server_python(server))
+}
+
+/// The Python that the configuration names, else that of Doyen's wheel, else the key's default.
+pub(crate) fn server_python(server: &ServerSettings) -> String {
+    let own = (!server.is_set(PYTHON_KEY)).then(own_python).flatten();
+    own.unwrap_or_else(|| server.python.clone())
 }
 
 async fn pyspark_home(

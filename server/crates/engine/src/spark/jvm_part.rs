@@ -1,13 +1,14 @@
 //! The JVM part of the engine: its Scala sources, carried in this program, and their build.
 //!
 //! Spark ships the Scala compiler, so the build needs nothing else, except for two libraries that
-//! the job API has in its signatures. Packages carry those, or [`JvmFolders::install`] fetches them.
+//! the job API has in its signatures. Packages carry those, or a starting server fetches them.
 //! Without them the host alone is built, which runs Python jobs.
 
 use super::compiler::{self, Compiler, scratch_in};
 use super::connect;
-use super::installation::Installation;
+use super::installation::{Installation, default_python};
 use crate::request_settings::RequestSettings;
+use doyen_config::Settings as ServerSettings;
 use doyen_core::identity::ContextId;
 use doyen_core::input::EffectReport;
 use doyen_core::jobs::compilation::TIMEOUT;
@@ -20,10 +21,14 @@ use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// Where libraries are fetched from; `DOYEN_MAVEN_CENTRAL` names a mirror.
 const CENTRAL: &str = "https://repo1.maven.org/maven2";
+/// How long a starting server tries to fetch the libraries, which have 1 MB, and a build waits for it.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// DStreams are part of the job API; the other two have no successor in Spark 3.5.
 const SILENCED: &str = "-Wconf:msg=DStream is deprecated:s,msg=JavaConverters:s,msg=Remapper:s";
 
@@ -186,6 +191,8 @@ pub struct JvmPart {
 /// Where built jars are looked for. New ones go into the first folder.
 pub struct JvmFolders<'a> {
     folders: Vec<PathBuf>,
+    /// Whether `doyen.jvm-dir` names the folder. Then only `doyen jvm install` downloads into it.
+    is_named: bool,
     spark: &'a Installation,
     environment: &'a BTreeMap<String, String>,
 }
@@ -199,7 +206,8 @@ impl<'a> JvmFolders<'a> {
         spark: &'a Installation,
         environment: &'a BTreeMap<String, String>,
     ) -> Self {
-        let folders = match settings.host_path(HostPath::JVM_DIR) {
+        let named = settings.host_path(HostPath::JVM_DIR);
+        let folders = match &named {
             Some(folder) => vec![PathBuf::from(folder)],
             None => {
                 let user = directories::ProjectDirs::from("", "", "doyen");
@@ -210,6 +218,7 @@ impl<'a> JvmFolders<'a> {
         };
         Self {
             folders,
+            is_named: named.is_some(),
             spark,
             environment,
         }
@@ -220,13 +229,43 @@ impl<'a> JvmFolders<'a> {
     /// # Errors
     /// A library cannot be fetched, or the build fails.
     pub async fn install(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
+        self.fetch_missing(progress).await?;
+        self.prepare(progress).await
+    }
+
+    /// Fetches the libraries for a server whose program came without them. A failure is only logged:
+    /// nothing but job classes in Scala and Java needs them.
+    pub(crate) async fn complete_libraries(&self) {
+        if !self.awaits_libraries() {
+            return;
+        }
+        let fetch = async {
+            let _lock = compiler::lock(self.first(), TIMEOUT).await?;
+            self.fetch_missing(&|step| tracing::info!("{step}")).await
+        };
+        let why = match timeout(FETCH_TIMEOUT, fetch).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("their download took over {} s", FETCH_TIMEOUT.as_secs()),
+        };
+        tracing::warn!(
+            "job classes in Scala and Java cannot run until `doyen jvm install` has fetched their \
+             libraries: {why}"
+        );
+    }
+
+    fn awaits_libraries(&self) -> bool {
+        !self.is_named && !self.has_libraries()
+    }
+
+    async fn fetch_missing(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<()> {
         for library in self.libraries() {
             if self.existing(library.name()).is_none() {
                 progress(&format!("fetching {}", library.name()));
                 library.fetch(self.first()).await?;
             }
         }
-        self.prepare(progress).await
+        Ok(())
     }
 
     /// Fetches the jar of Spark Connect's service, if this Spark needs it and it is not here.
@@ -252,6 +291,10 @@ impl<'a> JvmFolders<'a> {
     /// The build fails.
     pub(crate) async fn prepare(&self, progress: &(dyn Fn(&str) + Sync)) -> io::Result<JvmPart> {
         compiler::remove_old_scratch(self.first());
+        if self.awaits_libraries() && self.built().is_none() {
+            // A server that has just started may be fetching them.
+            drop(timeout(FETCH_TIMEOUT, compiler::lock(self.first(), TIMEOUT)).await);
+        }
         let (name, sources, libraries) = self.plan();
         if let Some(jar) = self.existing(&name) {
             return Ok(self.part(jar, libraries));
@@ -260,7 +303,7 @@ impl<'a> JvmFolders<'a> {
         let what = format!("compiling Doyen's JVM part for Spark {version} and Scala {scala}");
         progress(&format!("{what}, which takes 20 s to a few minutes"));
         let jar = self.first().join(name);
-        let compiled = tokio::time::timeout(TIMEOUT, self.compile(&sources, &libraries, &jar));
+        let compiled = timeout(TIMEOUT, self.compile(&sources, &libraries, &jar));
         let why = match compiled.await {
             Ok(Ok(())) => return Ok(self.part(jar, libraries)),
             Ok(Err(error)) => error.to_string(),
@@ -324,7 +367,7 @@ impl<'a> JvmFolders<'a> {
         (name, sources, libraries)
     }
 
-    /// Whether [`Self::install`] has fetched the libraries; a driver builds the rest itself.
+    /// Whether the libraries are here; a driver builds the rest itself.
     pub fn has_libraries(&self) -> bool {
         let is_here = |library: &Library<'_>| self.existing(library.name()).is_some();
         self.libraries().iter().all(is_here)
@@ -472,10 +515,27 @@ pub async fn fetch_libraries(folder: &Path, progress: &(dyn Fn(&str) + Sync)) ->
     Ok(())
 }
 
+/// Fetches the libraries that the server's default Spark lacks. Drivers cannot: they get neither the
+/// server's proxy nor its mirror, which may have passwords.
+pub async fn fetch_missing_libraries(server: &ServerSettings) {
+    let context = RequestSettings::of_operator(&server.context_defaults.to_string());
+    let Some(context) = context.ok().filter(|_| server.engine == "spark") else {
+        return;
+    };
+    if context.host_path(HostPath::JVM_DIR).is_some() {
+        return;
+    }
+    let environment = crate::environment::allowed();
+    // A context's start and `doyen doctor` report a Spark that is missing.
+    if let Ok(spark) = Installation::find(&context, &default_python(server), &environment).await {
+        let folders = JvmFolders::new(&context, &server.data_dir, &spark, &environment);
+        folders.complete_libraries().await;
+    }
+}
+
 /// `PREFIX/share/doyen/jvm` for the program `PREFIX/bin/doyen`.
 fn packaged_folder() -> Option<PathBuf> {
-    let program = std::env::current_exe().ok()?;
-    Some(program.parent()?.parent()?.join("share/doyen/jvm"))
+    Some(doyen_support::own_program::prefix()?.join("share/doyen/jvm"))
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod host;
 mod installation;
 mod jvm_job;
 mod jvm_part;
+mod own_python;
 pub(crate) mod placed;
 pub mod properties;
 mod python;
@@ -35,8 +36,9 @@ mod warm_up;
 
 pub(super) use application::{ApplicationSpare, Submitter, grace_of};
 pub(super) use connect::ConnectService;
+pub(crate) use installation::server_python;
 pub use installation::{Installation, default_python};
-pub use jvm_part::{JvmFolders, JvmPart, fetch_libraries};
+pub use jvm_part::{JvmFolders, JvmPart, fetch_libraries, fetch_missing_libraries};
 
 use super::application::{ENGINE, WARM_ENGINE};
 use super::base::EngineBase;

@@ -4,6 +4,7 @@ use super::package;
 use crate::base::EngineBase;
 use crate::spark::host::Ready;
 use crate::spark::installation::{Installation, InstallationError};
+use crate::spark::own_python::own_python;
 use anyhow::Context;
 use doyen_auth::engine_user;
 use doyen_jobs::host_path::HostPath;
@@ -26,7 +27,8 @@ pub(in crate::spark) struct Python {
 }
 
 impl Python {
-    /// The interpreter that the context names, else the server's. It need not exist.
+    /// The interpreter that the context names, else that of `PYSPARK_PYTHON`, of Doyen's wheel, or
+    /// the server's. It need not exist.
     pub(in crate::spark) fn of(base: &EngineBase) -> anyhow::Result<Self> {
         let settings = &base.settings;
         let package = package::unpack(&base.setup.data_dir)
@@ -42,7 +44,8 @@ impl Python {
             .environment
             .get("PYSPARK_PYTHON")
             .filter(|_| !is_explicit);
-        let driver = of_environment.cloned().or(named);
+        let of_wheel = || (!is_explicit).then(own_python).flatten();
+        let driver = of_environment.cloned().or_else(of_wheel).or(named);
         let driver = driver.unwrap_or_else(|| base.setup.defaults.python.clone());
         Ok(Self {
             workers: driver.clone(),
