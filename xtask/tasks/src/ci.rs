@@ -18,6 +18,7 @@ mod runner;
 mod simulations;
 mod steps;
 mod tables;
+mod wheel;
 
 use crate::say;
 use crate::sim::Flavour;
@@ -87,6 +88,7 @@ The full run:
 Parts that need more:
   features    libkrb5-dev and libclang-dev
   fuzz        a C++ compiler. Failing inputs are left in target/ci/fuzz
+  wheel       Java 17, and /usr/bin/python3 with venv, of a version that the recommended Spark supports
   guest, image, docker, compose, chart, spark-pods
               root on an x86-64 Debian, micromamba, 8 GB of memory, 15 GB of disk, and a core for
               the emulated guest alone. tests/containers/__main__.py has their method

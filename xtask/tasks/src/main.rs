@@ -71,7 +71,7 @@ enum Verb {
         #[arg(long)]
         tuned: bool,
     },
-    /// Build a tarball and a Debian package into target/package.
+    /// Build a wheel, a tarball and a Debian package into target/package.
     Package(package::Options),
     /// Check dependency directions, rules of style, and the commands, paths and rules in the docs.
     Tidy,

@@ -4,7 +4,7 @@ use super::call::{Call, cargo};
 use super::catalog::Test;
 use super::needs::{Prerequisites, Scope, install_packages};
 use super::runner::{Lints, Runner};
-use super::{Steps, Tools, fuzz, guest, simulations, tables};
+use super::{Steps, Tools, fuzz, guest, simulations, tables, wheel};
 use crate::sim::Flavour;
 use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
@@ -111,6 +111,8 @@ pub(super) enum Part {
     /// Rolling upgrades from release 0.5.0 on each store, and back
     #[value(name = "upgrade-0.5.0")]
     Upgrade0_5_0,
+    /// The wheel and the other ways to install, each with a first run as a user without Rust
+    Wheel,
     /// Builds without default features, and with `kerberos`
     Features,
     /// Each fuzz target, briefly
@@ -211,6 +213,7 @@ impl Part {
             Self::Image | Self::Docker | Self::Compose | Self::Chart | Self::SparkPods => {
                 guest::check(steps, &self.to_string())
             }
+            Self::Wheel => wheel::check(steps),
             Self::Features => features(steps),
             Self::Model => steps.calls(&[super::model("--ignored")]),
             Self::Fuzz => fuzz::run(steps),

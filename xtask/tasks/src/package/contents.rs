@@ -58,9 +58,11 @@ pub(super) struct Layout {
 }
 
 impl Contents {
-    /// Collects them below `scratch`. `programs` are the files of [`PROGRAMS`].
+    /// Collects them below `scratch`. `programs` are the files of [`PROGRAMS`], and `jvm` is the
+    /// wheel's JVM part.
     pub(super) fn collect(
         programs: &[PathBuf; 2],
+        jvm: Option<&Path>,
         spark_homes: &[PathBuf],
         scratch: &Path,
     ) -> Result<Self> {
@@ -77,6 +79,9 @@ impl Contents {
             .args(["--best", "--no-name", "--recursive"])
             .arg(&pages))?;
         contents.common.copy(&pages, "share/man/man1")?;
+        if let Some(jvm) = jvm {
+            contents.common.copy(jvm, JVM)?;
+        }
         contents.add_job_api(spark_homes)?;
         for (source, path) in COPIED {
             contents.common.copy(&program::root().join(source), path)?;

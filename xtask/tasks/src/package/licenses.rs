@@ -10,8 +10,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 const PREFACE: &str = "\
-Doyen's programs contain the Rust crates below. The job API's libraries in share/doyen/jvm,
-Typesafe Config and Scalactic, are licensed under Apache-2.0, as Doyen is.
+Doyen's programs contain the Rust crates below. The libraries in share/doyen/jvm,
+Typesafe Config, Scalactic and Apache Spark's Connect, are licensed under Apache-2.0, as Doyen is.
 ";
 /// How the names of a crate's licence files begin.
 const LICENSE_FILES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];

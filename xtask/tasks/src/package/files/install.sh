@@ -39,8 +39,8 @@ cd "$(dirname "$0")"
 bin/doyen version >/dev/null || fail "the program does not run on this system; build the package here"
 umask 022
 
-# Each file is replaced by a rename, and the programs last: a running server may start a driver at
-# any moment, and must find either the old program or the whole new one.
+# Each file is replaced by a rename, and the programs last: a server may be restarted at any
+# moment, and must find either the old program or the whole new one.
 find share lib bin -type f | while IFS= read -r file; do
     target=$prefix/$file
     mkdir -p "${target%/*}"

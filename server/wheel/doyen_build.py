@@ -1,0 +1,115 @@
+"""The build backend of Doyen's wheel: maturin's, which then adds the JVM part.
+
+The program that maturin has built compiles that part, for the PySpark of the extra ``spark``. It is
+installed as ``PREFIX/share/doyen/jvm``, where ``PREFIX/bin/doyen`` looks for it.
+
+maturin takes further arguments from ``MATURIN_PEP517_ARGS``, such as ``--profile release``. The
+setting ``notices`` names a file with the licences of the program's crates, for a wheel that is
+passed on.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import maturin
+from maturin import build_sdist, get_requires_for_build_sdist, prepare_metadata_for_build_wheel
+
+if sys.version_info >= (3, 11):
+    import tomllib
+else:
+    import tomli as tomllib
+
+__all__ = [
+    "build_sdist",
+    "build_wheel",
+    "get_requires_for_build_sdist",
+    "get_requires_for_build_wheel",
+    "prepare_metadata_for_build_wheel",
+]
+
+
+def get_requires_for_build_wheel(config_settings: Mapping[str, Any] | None = None) -> list[str]:
+    require_host()
+    return [*maturin.get_requires_for_build_wheel(config_settings), pyspark_requirement()]
+
+
+def build_wheel(
+    wheel_directory: str,
+    config_settings: Mapping[str, Any] | None = None,
+    metadata_directory: str | None = None,
+) -> str:
+    require_host()
+    spark = spark_home()
+    with tempfile.TemporaryDirectory() as folder:
+        scratch = Path(folder)
+        name: str = maturin.build_wheel(folder, config_settings, metadata_directory)
+        run(sys.executable, "-m", "wheel", "unpack", "--dest", scratch / "tree", scratch / name)
+        (tree,) = (scratch / "tree").iterdir()
+        data = tree / f"{tree.name}.data"
+        add_jvm_part(data / "scripts/doyen", spark, data / "data/share/doyen/jvm")
+        notices = (config_settings or {}).get("notices")
+        if notices:
+            shutil.copyfile(notices, tree / f"{tree.name}.dist-info/THIRD-PARTY-NOTICES")
+        packed = scratch / "packed"
+        packed.mkdir()
+        run(sys.executable, "-m", "wheel", "pack", "--dest-dir", packed, tree)
+        (wheel,) = packed.iterdir()
+        shutil.copyfile(wheel, Path(wheel_directory, wheel.name))
+        return wheel.name
+
+
+def require_host() -> None:
+    """Fails before the long build, not after it."""
+    if sys.platform != "linux":
+        sys.exit("Doyen runs on Linux only. Its Python client is in server/clients/python.")
+    home = os.environ.get("JAVA_HOME")
+    if not shutil.which("java", path=os.path.join(home, "bin") if home else None):
+        place = f"JAVA_HOME is {home}" if home else "no `java` is in PATH"
+        sys.exit(
+            f"Building Doyen's wheel needs Java ({place}). Install Java 17, e.g. "
+            "`apt-get install openjdk-17-jre-headless`, or set JAVA_HOME."
+        )
+
+
+def pyspark_requirement() -> str:
+    project = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))["project"]
+    extra: list[str] = project["optional-dependencies"]["spark"]
+    return next(line for line in extra if line.startswith("pyspark=="))
+
+
+def spark_home() -> Path:
+    """The folder of the extra's PySpark. Without build isolation, it may be missing or another."""
+    requirement = pyspark_requirement()
+    version = requirement.partition("==")[2]
+    found = importlib.util.find_spec("pyspark")
+    home = Path(found.origin).parent if found and found.origin else None
+    if home is None or not any(home.glob(f"jars/spark-core_*-{version}.jar")):
+        sys.exit(f"Building Doyen's wheel needs `{sys.executable} -m pip install {requirement}`.")
+    return home
+
+
+def add_jvm_part(doyen: Path, spark: Path, folder: Path) -> None:
+    # A host may have a Spark for another Scala, and no network.
+    run(doyen, "jvm", "install", "--dir", folder, "--libraries-only")
+    # An archive fits only this host's files of Spark and Java.
+    no_archive = "--set=spark.context-settings.doyen.class-data-sharing=off"
+    run(doyen, "jvm", "install", "--dir", folder, "--connect", "--spark-home", spark, no_archive)
+    for file in folder.iterdir():
+        if file.suffix != ".jar":
+            file.unlink()
+
+
+def run(*command: str | Path) -> None:
+    """Exits without a traceback if it fails: the command has printed the reason."""
+    code = subprocess.run(command, check=False).returncode
+    if code != 0:
+        sys.exit(f"`{' '.join(map(str, command))}` ended with {code}")
