@@ -22,11 +22,15 @@ pub(super) struct Ports {
 
 pub(super) async fn listen(config: &Configuration) -> Result<Ports, Failure> {
     let port = config.api.connect.as_ref().map(|connect| connect.port);
-    let ui_port = config.api.spark_ui.port;
-    Ok(Ports {
-        connect: open(config, port, "Spark Connect", connect::PORT, b"h2").await?,
-        spark_ui: open(config, ui_port, "Spark UI", spark_ui::PORT, b"http/1.1").await?,
-    })
+    let connect = open(config, port, "Spark Connect", connect::PORT, b"h2").await?;
+    let ui = &config.api.spark_ui;
+    let open_ui = |port| open(config, port, "Spark UI", spark_ui::PORT, b"http/1.1");
+    let spark_ui = match open_ui(ui.port).await {
+        // Another server of this host may have it.
+        Err(_) if ui.is_port_a_preference => open_ui(Some(0)).await?,
+        opened => opened?,
+    };
+    Ok(Ports { connect, spark_ui })
 }
 
 async fn open(

@@ -95,11 +95,13 @@ impl Site<'_> {
         let _entered = self.requests.runtime.enter();
         let job_defaults = config.job_defaults();
         let logins = access.logins();
+        let mut spark_ui = config.api.spark_ui.clone();
+        spark_ui.port = ports.spark_ui.as_ref().map(|port| port.address.port());
         let of_api = api::Extras {
             access,
             connect: ports.connect,
             spark_ui_port: ports.spark_ui,
-            spark_ui: config.api.spark_ui.clone(),
+            spark_ui,
             console_url: config.api.console_url.clone(),
             connection_warning: self.connections.start(self),
             console: super::tasks::console(self),

@@ -115,6 +115,11 @@ Examples:
   doyen config keys
   doyen config keys --json | jq '.[] | select(.key | contains(\"zookeeper\"))'";
 
+const DEFAULTS_EXAMPLES: &str = "\
+Examples:
+  doyen config defaults
+  doyen config check --config site.conf --set doyen.defaults=0.6";
+
 const VERSION_EXAMPLES: &str = "\
 Examples:
   doyen version
@@ -220,6 +225,9 @@ pub(crate) enum ConfigVerb {
     /// List every key with its default and meaning
     #[command(after_help = KEYS_EXAMPLES)]
     Keys(JsonArgs),
+    /// List the defaults that each value of doyen.defaults changes
+    #[command(after_help = DEFAULTS_EXAMPLES)]
+    Defaults(JsonArgs),
 }
 
 /// Arguments of `server`.

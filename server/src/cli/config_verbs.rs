@@ -1,9 +1,10 @@
-//! `doyen config check` and `doyen config keys`.
+//! `doyen config check`, `keys` and `defaults`.
 
 use super::args::{CheckArgs, JsonArgs};
 use crate::admin::{certificates, preflight};
 use doyen_config::effective::effective;
 use doyen_config::report::Report;
+use doyen_config::versioned_defaults::{self, CHANGES, Change, DefaultsVersion, Difference};
 use doyen_config::{BinaryKind, Configuration, Effect, Input, KeyDoc, Scope, Source, key_table};
 use doyen_stores::binaries::hdfs;
 use doyen_stores::binaries::hdfs::HdfsOptions;
@@ -11,6 +12,7 @@ use doyen_support::exit;
 use doyen_support::text::{cut, keyed_table, line, rendered, width, wrapped};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -56,7 +58,9 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         }
     }
     let ok = report.errors.is_empty();
-    let settings = read.filter(|_| ok).map(|read| read.settings());
+    let read = read.filter(|_| ok);
+    let settings = read.as_ref().map(Configuration::settings);
+    let differences = read.map_or_else(Vec::new, |read| read.source.newer_defaults);
     let effective = settings.as_ref().map(effective);
     if !args.skip_host_checks
         && let Some(BinaryKind::Hdfs(options)) = settings.map(|settings| settings.binaries)
@@ -68,10 +72,14 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         if let Some(map) = value.as_object_mut() {
             map.insert("ok".to_owned(), json!(ok));
             map.insert("effective".to_owned(), json!(effective));
+            map.insert("newer_defaults".to_owned(), json!(differences));
         }
         line(&value.to_string());
     } else {
         line(&for_people(&report, file, args.all, width()));
+        if !differences.is_empty() {
+            line(&format!("\n{}", newer_defaults(&differences, width())));
+        }
         line(&format!("\n{}", conclusion(report.errors.len(), starts)));
         if args.skip_host_checks {
             line("The host's files, accounts and credentials were not checked.");
@@ -158,6 +166,21 @@ pub(super) fn for_people(report: &Report, file: Option<&Path>, all: bool, width:
     parts.push(remarks(report, width));
     parts.retain(|part| !part.is_empty());
     parts.join("\n\n")
+}
+
+fn newer_defaults(differences: &[Difference], width: u16) -> String {
+    let (key, newest) = (versioned_defaults::KEY, DefaultsVersion::NEWEST);
+    let title =
+        format!("{key} = \"{newest}\" would change these; `doyen config defaults` explains them");
+    let rows = differences
+        .iter()
+        .map(|it| [&it.key, it.now, it.then].map(str::to_owned));
+    section(
+        &wrapped(&title, width, ""),
+        &["key", "now", "then"],
+        rows,
+        width,
+    )
 }
 
 fn conclusion(errors: usize, starts: bool) -> String {
@@ -257,6 +280,47 @@ fn one_key(key: &KeyDoc, width: u16) -> String {
         None => key.key.to_owned(),
     };
     let meaning = key.meaning.trim_end_matches('.');
-    let text = format!("{meaning}. Takes {}.", key.kind.expected());
+    let mut text = format!("{meaning}. Takes {}.", key.kind.expected());
+    for change in CHANGES.iter().filter(|change| change.key == key.key) {
+        let _ = write!(
+            text,
+            " With doyen.defaults = {}: {}.",
+            change.since,
+            new_default(change)
+        );
+    }
     format!("{head}\n{}\n", wrapped(&text, width, "    "))
+}
+
+/// Prints the table of changed defaults.
+pub(super) fn defaults(args: &JsonArgs) -> ExitCode {
+    if args.json {
+        let row = |change: &Change| {
+            json!({
+                "since": change.since.name(),
+                "key": change.key,
+                "before": change.before(),
+                "default": change.after(),
+                "condition": change.condition.phrase(),
+                "effect": change.effect,
+            })
+        };
+        line(&json!(CHANGES.iter().map(row).collect::<Vec<_>>()).to_string());
+        return ExitCode::from(exit::STOPPED);
+    }
+    for changes in CHANGES.chunk_by(|a, b| a.since == b.since) {
+        let (key, version) = (versioned_defaults::KEY, changes[0].since);
+        line(&format!("With {key} = \"{version}\", unless a key is set:"));
+        for change in changes {
+            let (key, new, old) = (change.key, new_default(change), change.before());
+            let effect = wrapped(change.effect, width(), "    ");
+            line(&format!("\n{key}: {new} (before: {old})\n{effect}"));
+        }
+    }
+    ExitCode::from(exit::STOPPED)
+}
+
+fn new_default(change: &Change) -> String {
+    let parts = [Some(change.after()), change.condition.phrase()];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }

@@ -79,6 +79,7 @@ pub fn main() -> ExitCode {
         Verb::Leave(args) => cluster_verbs::leave(&args),
         Verb::Config(ConfigVerb::Check(args)) => config_verbs::check(&args),
         Verb::Config(ConfigVerb::Keys(args)) => config_verbs::keys(&args),
+        Verb::Config(ConfigVerb::Defaults(args)) => config_verbs::defaults(&args),
         Verb::Init(args) => init::run(&args),
         Verb::Doctor(args) => doctor::run(&args),
         Verb::Jvm(verb) => with_settings(&verb.arguments().config, BTreeMap::new(), |settings| {

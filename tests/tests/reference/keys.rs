@@ -1,5 +1,6 @@
 //! Configuration keys, from `doyen config keys`.
 
+use super::defaults::{changes, default_of};
 use super::{check, code, table, text};
 use doyen_tests::cli;
 use doyen_tests::running::run;
@@ -13,7 +14,7 @@ const SUBJECTS: [(&str, &str); 13] = [
         "Server and HTTP",
         "spark.jobserver.port spark.jobserver.bind-address spark.jobserver.short-timeout \
          akka.http.server.request-timeout akka.http.server.idle-timeout \
-         akka.http.server.parsing doyen.data-dir doyen.allowed-origins doyen.host-names \
+         akka.http.server.parsing doyen.data-dir doyen.defaults doyen.allowed-origins doyen.host-names \
          doyen.request-memory doyen.stop-drivers doyen.http-client doyen.max-application-file-size",
     ),
     (
@@ -83,6 +84,7 @@ fn by_subject(mut rows: Vec<[String; 3]>) -> String {
 #[test]
 fn used_older_and_ignored() {
     let keys = run(&mut cli::doyen("config keys --json")).unwrap();
+    let changes = changes();
     let mut used = Vec::new();
     let mut older = Vec::new();
     let mut ignored = Vec::new();
@@ -90,8 +92,19 @@ fn used_older_and_ignored() {
         let name = code(text(&key["key"]));
         let meaning = text(&key["meaning"]).to_owned();
         let reason = text(&key["reason"]);
+        let changed = changes.iter().rfind(|change| change["key"] == key["key"]);
+        let newest = |it: &Value| {
+            format!(
+                "{} ([since {}](defaults.md))",
+                default_of(it),
+                text(&it["since"])
+            )
+        };
         match (text(&key["effect"]), text(&key["default"])) {
             _ if key["alias_of"].is_string() => older.push([name, code(text(&key["alias_of"]))]),
+            ("used", _) if changed.is_some() => {
+                used.extend(changed.map(|it| [name, newest(it), meaning]));
+            }
             ("used", "") => used.push([name, "–".to_owned(), meaning]),
             ("used", default) => used.push([name, code(default), meaning]),
             ("not-yet", _) => ignored.push([name, format!("not supported yet: {reason}")]),

@@ -11,6 +11,7 @@
 mod alerts;
 mod commands;
 mod comments;
+mod defaults;
 mod errors;
 mod events;
 mod keys;

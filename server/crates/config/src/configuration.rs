@@ -15,6 +15,7 @@ use super::subjects::{
 };
 use super::types::{BinaryKind, Http, Jobs, StoreKind};
 use super::values::Values;
+use super::versioned_defaults::{DefaultsVersion, Exposure};
 use super::{context_settings, defaults, keys, protection, spray, times};
 use doyen_support::named_file;
 use std::collections::BTreeMap;
@@ -75,7 +76,7 @@ impl Configuration {
             mut document,
             snapshot,
             assignments,
-            hidden,
+            mut hidden,
         } = match parse(
             input,
             overrides,
@@ -99,10 +100,18 @@ impl Configuration {
         protection::check(&document, &assignments, &mut report);
         spray::rename(&mut document, &mut report);
         downing::rename(&mut document, &mut report);
+        let version = DefaultsVersion::of_document(&document, &mut report);
+        version.rearrange(&mut document, &mut hidden, &mut report);
         context_settings::file::keep_hidden(&mut document, hidden, &mut report);
         context_settings::file::check(&document, &mut report);
         let locks = locks::read(&document, &mut report);
-        let values = Values::read(Some(&document), &mut report);
+        let mut values = Values::read(Some(&document), &mut report);
+        let exposure = match scope {
+            Scope::Attempt => Exposure::OF_DRIVER,
+            Scope::Nothing | Scope::Stores | Scope::Server => Exposure::of(&values),
+        };
+        version.apply(&mut values, exposure);
+        values.describe(&mut report);
         let mut context = Context {
             values: &values,
             report: &mut report,
@@ -111,6 +120,8 @@ impl Configuration {
         let source = SourceConfig {
             file,
             overrides: overrides.to_vec(),
+            defaults: version,
+            newer_defaults: version.differences(&document, &values, exposure),
             environment: document.environment,
             keys: values.sources(),
             snapshot,
@@ -201,6 +212,7 @@ fn build(
     if let BinaryKind::S3(options) = &storage.binaries {
         source.environment.extend(options.variables());
     }
+    let version = source.defaults;
     Some(Configuration {
         source,
         api,
@@ -210,7 +222,7 @@ fn build(
             stable_after: values.time("custom-downing.stable-after"),
         },
         storage,
-        contexts: ContextsConfig::new(values, locks, spares, cluster_mode, stops_drivers),
+        contexts: ContextsConfig::new(values, version, locks, spares, cluster_mode, stops_drivers),
         jobs,
         security,
         observe,

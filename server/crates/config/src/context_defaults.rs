@@ -2,6 +2,7 @@
 
 use super::report::Source;
 use super::values::Values;
+use super::versioned_defaults::{self, DefaultsVersion};
 use doyen_core::records::server_state::{DEFAULTED, ServerState};
 use serde_json::{Map, Value, json};
 
@@ -14,16 +15,22 @@ const BUILT_IN: [&str; 3] = ["num-cpu-cores", "memory-per-node", "python.executa
 const PATHS: [&str; 3] = ["/python/paths", "/spark/home", "/doyen/jvm-dir"];
 
 /// The whole of `spark.context-settings`, with the defaults of the known keys that it lacks.
-pub(super) fn of(values: &Values) -> Value {
+pub(super) fn of(values: &Values, version: DefaultsVersion) -> Value {
     let sources = values.sources();
     let is_set = |key: &str| sources.get(key).is_some_and(|s| *s != Source::Default);
     let mut map = object(values.json("spark.context-settings"));
     // The file cannot set the server's state.
     ServerState::split(&mut map);
-    let cores = values.whole("spark.context-settings.num-cpu-cores");
-    add(&mut map, "num-cpu-cores", json!(cores));
-    let memory = values.text("spark.context-settings.memory-per-node");
-    add(&mut map, "memory-per-node", json!(memory));
+    map.remove(versioned_defaults::KEY);
+    if version != DefaultsVersion::default() {
+        map.insert(versioned_defaults::KEY.to_owned(), json!(version.name()));
+    }
+    if let Some(cores) = values.maybe_whole("spark.context-settings.num-cpu-cores") {
+        add(&mut map, "num-cpu-cores", json!(cores));
+    }
+    if let Some(memory) = values.maybe_text("spark.context-settings.memory-per-node") {
+        add(&mut map, "memory-per-node", json!(memory));
+    }
     for key in ["spark.home", "spark.master-provider"] {
         if let Some(value) = values.maybe_text(key) {
             add(&mut map, key, json!(value));
@@ -43,7 +50,7 @@ pub(super) fn of(values: &Values) -> Value {
             json!(timeout),
         );
     }
-    let is_built_in = |name: &&str| !is_set(&format!("spark.context-settings.{name}"));
+    let is_built_in = |name: &&str| values.has_default(&format!("spark.context-settings.{name}"));
     let built_in: Value = BUILT_IN.into_iter().filter(is_built_in).collect();
     add(&mut map, DEFAULTED, built_in);
     if let Value::Object(inner) = map.entry("python").or_insert_with(|| json!({})) {

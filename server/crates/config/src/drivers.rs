@@ -10,6 +10,8 @@ use super::key::Kind;
 use super::keys::key_table;
 use super::report::Report;
 use super::types::Settings;
+use super::values::Values;
+use super::versioned_defaults::{self, DefaultsVersion};
 use super::{document, spray, stores};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -64,6 +66,11 @@ impl DriverConfig {
         let files = files.collect();
         Ok(Self { tree, files })
     }
+
+    /// Selects the defaults that the driver's context was created with.
+    pub fn select_defaults(&mut self, version: DefaultsVersion) {
+        self.tree["doyen"]["defaults"] = version.name().into();
+    }
 }
 
 /// The configuration of a driver on the server's host that reaches the stores through servers.
@@ -80,6 +87,8 @@ fn resolved(
     let overrides = settings.overrides_of_drivers();
     let mut document = document::of_snapshot(&settings.environment, snapshot, &overrides)?;
     spray::rename(&mut document, &mut Report::default());
+    let values = Values::read(Some(&document), &mut Report::default());
+    versioned_defaults::settle_conditions(&mut document, &values);
     let shipped = match access {
         DriverAccess::Direct => SHIPPED,
         DriverAccess::Servers => {

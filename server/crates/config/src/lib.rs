@@ -8,7 +8,7 @@
 //! | `hocon` | turns texts into trees that know where each value was written |
 //! | `key`, `values`, `types`, [`report`], `checks` | a key, the values of all, the released types, and what operators see |
 //! | `features`, `stores`, `times`, `context_defaults` | one module for each section: reads and checks its keys |
-//! | [`keys`], `document`, `reader`, `protection`, `context_settings` | the whole table of keys, and what needs it |
+//! | [`keys`], `document`, `reader`, `protection`, `context_settings`, `versioned_defaults` | the whole table of keys, and what needs it |
 //! | [`subjects`], `configuration` | reads all of it once, into one private value with a part for each subject |
 //! | [`settings`], `drivers`, `job_defaults` | what is derived from that value for library users, drivers and jobs |
 //!
@@ -47,6 +47,7 @@ mod times;
 pub(crate) mod types;
 mod units;
 mod values;
+pub mod versioned_defaults;
 
 pub mod keys;
 pub mod report;

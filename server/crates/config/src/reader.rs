@@ -93,15 +93,23 @@ impl Values {
             }
             map.insert(row.key, setting);
         }
-        let values = Self(map);
-        values.describe(report);
         if let Some(document) = document {
             report_unused(document, &document.root, &mut Vec::new(), report);
         }
-        values
+        Self(map)
     }
 
-    fn describe(&self, report: &mut Report) {
+    /// Gives a key that is not set another default, as HOCON.
+    pub(crate) fn replace_default(&mut self, key: &str, text: Option<&str>) {
+        if let Some((setting, row)) = self.0.get_mut(key).zip(row(key))
+            && setting.source == Source::Default
+        {
+            setting.typed = text.map(|text| default(row, text));
+        }
+    }
+
+    /// Lists the values in the report.
+    pub(crate) fn describe(&self, report: &mut Report) {
         for setting in self.0.values() {
             if let Some(typed) = &setting.typed {
                 report.understood.push(Understood {

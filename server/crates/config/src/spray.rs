@@ -44,7 +44,7 @@ pub(super) fn move_key(document: &mut Document, old: &str, new: &str, report: &m
 }
 
 /// The object that holds the last part of `path`, made if it is missing, and that part.
-fn parent<'a, 'p>(
+pub(super) fn parent<'a, 'p>(
     value: &'a mut Located,
     path: &[&'p str],
 ) -> Option<(&'a mut BTreeMap<String, Located>, &'p str)> {

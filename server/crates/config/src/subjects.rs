@@ -23,6 +23,7 @@ use super::report::Source;
 use super::stores;
 use super::types::{BinaryKind, Cluster, Http, Jobs, StoreKind};
 use super::values::Values;
+use super::versioned_defaults::{DefaultsVersion, Difference};
 use doyen_core::config::ValidConfig;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -36,6 +37,10 @@ pub struct SourceConfig {
     pub file: Option<PathBuf>,
     /// `--set KEY=VALUE`.
     pub overrides: Vec<String>,
+    /// `doyen.defaults`.
+    pub defaults: DefaultsVersion,
+    /// What the newest version of them would change.
+    pub newer_defaults: Vec<Difference>,
     /// The variables that the texts name, or that S3 is reached with.
     pub environment: BTreeMap<String, String>,
     /// Where the value of each key comes from.
@@ -184,13 +189,14 @@ impl ContextsConfig {
 
     pub(super) fn new(
         values: &Values,
+        version: DefaultsVersion,
         locks: Locks,
         spares: Vec<PoolSettings>,
         cluster_mode: ClusterModeSettings,
         stops_drivers: bool,
     ) -> Self {
         Self {
-            defaults: context_defaults::of(values),
+            defaults: context_defaults::of(values, version),
             configured: object(values.json("spark.contexts")).into_iter().collect(),
             spark_master: values.text("spark.master"),
             engine: values.text("doyen.engine"),

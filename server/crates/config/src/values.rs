@@ -42,6 +42,12 @@ impl Values {
         &self.setting(key).source
     }
 
+    /// Whether a key is not set, and has a value all the same.
+    pub(crate) fn has_default(&self, key: &str) -> bool {
+        let setting = self.setting(key);
+        setting.source == Source::Default && setting.typed.is_some()
+    }
+
     /// All sources, by key.
     pub(crate) fn sources(&self) -> BTreeMap<&'static str, Source> {
         let keys = self
@@ -68,6 +74,10 @@ impl Values {
             Some(Typed::Switch(on)) => *on,
             other => mistake(key, other.as_ref()),
         }
+    }
+
+    pub(crate) fn maybe_whole(&self, key: &str) -> Option<u64> {
+        self.setting(key).typed.as_ref().map(|_| self.whole(key))
     }
 
     pub(crate) fn whole(&self, key: &str) -> u64 {

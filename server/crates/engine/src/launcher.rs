@@ -10,11 +10,12 @@ use super::signals;
 use super::target::TargetPolicy;
 use super::variables;
 use async_trait::async_trait;
+use doyen_config::versioned_defaults::DefaultsVersion;
 use doyen_core::identity::{Address, ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
 use doyen_core::jobs::relay::AttemptId;
 use doyen_core::output::Effect;
-use doyen_core::records::context::IntentNumber;
+use doyen_core::records::context::{ContextRecord, IntentNumber};
 use doyen_core::records::job::JobError;
 use doyen_runtime::launcher::Launcher;
 use doyen_runtime::transport::attempts::AttemptPort;
@@ -157,14 +158,17 @@ impl ServerLauncher {
         self
     }
 
-    fn launch(&self, context: &ContextId, intent: IntentNumber) -> io::Result<()> {
+    fn launch(&self, record: &ContextRecord, intent: IntentNumber) -> io::Result<()> {
+        let context = &record.id;
         let surroundings = self.surroundings.borrow().clone();
         let Some(cluster) = surroundings.cluster else {
             return Err(io::Error::other("this server knows no cluster yet"));
         };
+        let mut overrides = self.overrides.clone();
+        overrides.push(DefaultsVersion::of_context(&record.settings).assignment());
         let command = DriverCommand {
             config: self.config.clone(),
-            overrides: self.overrides.clone(),
+            overrides,
             data_dir: self.data_dir.clone(),
             context: context.clone(),
             intent,
@@ -230,7 +234,7 @@ impl Launcher for ServerLauncher {
         let data_dir = self.data_dir.clone();
         match effect {
             Effect::Launch { context, intent } => {
-                let error = self.launch(&context.id, intent).err().map(|e| {
+                let error = self.launch(&context, intent).err().map(|e| {
                     let what = format!("the driver of `{}` was not started: {e}", context.name);
                     let error = JobError::new("doyen.LaunchFailed", what);
                     match self.surroundings.borrow().cluster {

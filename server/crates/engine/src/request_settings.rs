@@ -11,6 +11,7 @@
 
 use crate::target::TargetPolicy;
 use doyen_config::context_settings::{SettingError, grace, result_limit};
+use doyen_config::versioned_defaults::{self, DefaultsVersion};
 use doyen_core::records::server_state::ServerState;
 use doyen_jobs::host_path::HostPath;
 use doyen_jobs::settings::Settings;
@@ -53,6 +54,11 @@ impl RequestSettings {
     /// The part that only servers write.
     pub(crate) const fn state(&self) -> &ServerState {
         self.all.state()
+    }
+
+    /// The defaults that the context was created with.
+    pub(crate) fn defaults(&self) -> DefaultsVersion {
+        DefaultsVersion::of_setting(self.all.get(versioned_defaults::KEY))
     }
 
     pub(crate) fn engine(&self) -> Option<String> {

@@ -36,8 +36,8 @@ pub const HIDDEN: &str =
 // | `doyen.engine` | `spark` | or [`process`](../jobs/classes.md#executables). The server gives the context of an [application](../jobs/applications.md) the value `application` |
 // | `doyen.validate` | `false` | whether an [executable](../jobs/classes.md#executables) is first called with `--validate` |
 // | `spark.home` | `SPARK_HOME`, else the PySpark of `python.executable` | which Spark; one server can run 3.5 and 4.1 at once |
-// | `spark.master` | `local[4]` | with a `local` master, Spark binds to 127.0.0.1 |
-// | `num-cpu-cores`, `memory-per-node` | 4, `512m` | `spark.cores.max` and `spark.executor.memory`, unless the same source sets those |
+// | `spark.master` | `local[*]`, up to `spark.cores.max` | with a `local` master, Spark binds to 127.0.0.1 |
+// | `num-cpu-cores`, `memory-per-node` | Spark's own | `spark.cores.max` and `spark.executor.memory`, unless the same source sets those |
 // | `context-factory` | none: all jobs | [which jobs it admits](../jobs/classes.md#kinds-of-job). One from the server's file always admits Python jobs too, and `DefaultSparkContextFactory` there counts as none |
 // | `cp`, `dependent-jar-uris` | | [jars for all jobs](../jobs/dependencies.md#libraries-in-a-shared-context): uploaded names and URIs |
 // | `python.executable`, `python.paths` | `python3` | the Python of jobs; more entries of `PYTHONPATH` |
@@ -59,7 +59,7 @@ pub const HIDDEN: &str =
 // | `doyen.jvm-dir` | `DATA-DIR/jvm`, then that of the default data directory, then the package's | where the [job API](../jobs/classes.md#installing) is installed |
 // | `doyen.named-object-creation-timeout` | the server's `spark.jobserver.named-object-creation-timeout` | how long a job waits for a named object that another job is creating |
 // | `context-init-timeout`, `forked-jvm-init-timeout` | 60 s, 30 s | they count only in the [server's file](configuration.md#contexts-and-jobs); a single context cannot change them |
-// | `doyen.class-path`, `doyen.defaulted`, `doyen.supplied`, `doyen.warnings`, `doyen.spare-*` | | the server stores them itself, and ignores given values. Where uploads are [private](../operations/permissions.md#uploads), a request with `doyen.class-path` is refused, unless the caller has `all-users` |
+// | `doyen.class-path`, `doyen.defaulted`, `doyen.defaults`, `doyen.supplied`, `doyen.warnings`, `doyen.spare-*` | | the server stores them itself, and ignores given values. Where uploads are [private](../operations/permissions.md#uploads), a request with `doyen.class-path` is refused, unless the caller has `all-users` |
 
 const ENGINES: [&str; 2] = ["spark", "process"];
 const FLAGS: [&str; 7] = [

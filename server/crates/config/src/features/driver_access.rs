@@ -30,6 +30,7 @@ pub(crate) const SHIPPED: &[&str] = &[
     "doyen.cluster-tls.mode",
     "doyen.connect",
     "doyen.data-dir",
+    "doyen.defaults",
     "doyen.engine-user",
     "doyen.http-client.ca-file",
     "doyen.job-config-roots",

@@ -58,7 +58,10 @@ pub(super) const KEYS: &[KeyDoc] = &[
 
 #[derive(Clone, Debug, Default)]
 pub struct SparkUiSettings {
+    /// 0 for any free one.
     pub port: Option<u16>,
+    /// Whether a free port will do if that one is taken.
+    pub is_port_a_preference: bool,
     pub url: Option<Url>,
     pub history_server: Option<Url>,
     pub event_log_dir: Option<String>,
@@ -67,8 +70,9 @@ pub struct SparkUiSettings {
 
 pub(crate) fn read(context: &mut Context<'_>, console: Option<&Url>) -> SparkUiSettings {
     let values = context.values;
-    let settings = SparkUiSettings {
+    let mut settings = SparkUiSettings {
         port: Some(values.port(PORT)).filter(|port| *port != 0),
+        is_port_a_preference: values.has_default(PORT) && values.maybe_text(URL).is_none(),
         url: origin(context, URL),
         history_server: web_url(context, HISTORY_SERVER),
         event_log_dir: values.maybe_text(EVENT_LOG_DIR),
@@ -79,7 +83,12 @@ pub(crate) fn read(context: &mut Context<'_>, console: Option<&Url>) -> SparkUiS
         "akka.remote.netty.tcp.port",
         connect::PORT,
     ] {
-        if settings.port == Some(values.port(other)) {
+        if settings.port.is_none_or(|port| port != values.port(other)) {
+            continue;
+        }
+        if settings.is_port_a_preference {
+            settings.port = Some(0);
+        } else {
             context.refuse(PORT, format!("{other} is the same port"));
         }
     }

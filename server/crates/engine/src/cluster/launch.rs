@@ -22,6 +22,7 @@ use crate::target::Purpose;
 use anyhow::{Context, anyhow};
 use doyen_config::BinaryKind;
 use doyen_config::drivers::DriverConfig;
+use doyen_config::versioned_defaults::DefaultsVersion;
 use doyen_core::identity::{ClusterId, ContextId, Incarnation};
 use doyen_core::input::EffectReport;
 use doyen_core::jobs::application::executors::Earlier;
@@ -336,6 +337,7 @@ impl Launch {
         let access = setup.driver_access();
         let mut config =
             DriverConfig::of(&setup.settings, &setup.snapshot, access).map_err(io::Error::other)?;
+        config.select_defaults(DefaultsVersion::of_context(&self.record.settings));
         let mut worker_files = setup.own.worker_files.clone();
         worker_files.retain(|key, _| access.ships(key));
         config

@@ -7,6 +7,7 @@ use crate::request_settings::RequestSettings;
 use doyen_config::spark_settings::{SparkKey, spark_key};
 use doyen_stores::binaries::hdfs::KeytabLogin;
 use std::collections::BTreeMap;
+use std::num::NonZero;
 use std::path::Path;
 
 /// A value that was set explicitly.
@@ -122,6 +123,18 @@ impl SparkConf {
             self.set_if_missing(key, value);
         }
         Impersonators::of(environment, None).check_settings(&all)
+    }
+
+    /// The master if neither Doyen's nor Spark's files name one. Spark ignores `spark.cores.max` with
+    /// a local master, so a lock on the cores would not limit `local[*]`.
+    pub(super) fn default_master(&self, settings: &RequestSettings) -> String {
+        let master = settings.defaults().master();
+        let of_host = std::thread::available_parallelism().ok();
+        let cores = self.get("spark.cores.max").map(str::trim);
+        match cores.and_then(|text| text.parse::<NonZero<usize>>().ok()) {
+            Some(max) if Some(max) < of_host => master.replace('*', &max.to_string()),
+            _ => master.to_owned(),
+        }
     }
 
     pub(super) fn proxy_user(&self) -> Option<&str> {

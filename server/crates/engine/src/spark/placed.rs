@@ -8,7 +8,7 @@ use super::installation::Installation;
 use super::jvm_part::JvmPart;
 use super::secrets::EXECUTOR_VARIABLE;
 use super::site_files::SiteDefaults;
-use super::submit::{DEFAULT_MASTER, JAVA_OPTIONS, engine_child};
+use super::submit::{JAVA_OPTIONS, engine_child};
 use crate::base::EngineBase;
 use crate::keeper::protocol::ChildSpec;
 use crate::request_settings::RequestSettings;
@@ -125,7 +125,7 @@ pub(crate) fn target(
     let asked = UncheckedSettings {
         properties: properties(settings, master, spark, own.environment)?,
         site: SiteDefaults::read(&spark.home, own.environment)?.properties,
-        default_master: DEFAULT_MASTER,
+        default_master: settings.defaults().master(),
         spark_home: spark.home.clone(),
         spark_version: spark.version.clone(),
     };

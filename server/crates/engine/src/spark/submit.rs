@@ -28,8 +28,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::{NamedTempFile, TempPath};
 
-/// The master of a context for which neither Doyen's nor Spark's files name one.
-pub(super) const DEFAULT_MASTER: &str = "local[4]";
 pub(super) const DRIVER_CLASS_PATH: &str = "spark.driver.extraClassPath";
 const NAMED_OBJECT_TIMEOUT: &str = "doyen.named-object-creation-timeout";
 /// The package of the factories whose contexts run Python jobs only.
@@ -182,7 +180,10 @@ impl Submission<'_> {
             late_conf: late,
             defaults: self.defaults(),
             adjustments: adjustments::of(base),
-            default_master: conf.get("spark.master").is_none().then_some(DEFAULT_MASTER),
+            default_master: conf
+                .get("spark.master")
+                .is_none()
+                .then(|| conf.default_master(settings)),
             class_path,
             files: context_files::fetch(base).await?,
             factory: settings.factory(),

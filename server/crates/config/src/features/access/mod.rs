@@ -100,7 +100,7 @@ pub(crate) fn read(context: &mut Context<'_>) -> AccessSettings {
     settings
 }
 
-fn logins(context: &mut Context<'_>) -> LoginSettings {
+pub(crate) fn logins(context: &mut Context<'_>) -> LoginSettings {
     let values = context.values;
     let provider = values.text(PROVIDER);
     if ![ALLOW_ALL, SHIRO, KEYCLOAK].contains(&provider.as_str()) {

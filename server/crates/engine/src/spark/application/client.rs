@@ -21,7 +21,7 @@ use crate::spark::python::{self, Python};
 use crate::spark::secrets::{check_in_client_mode, is_late};
 use crate::spark::site_files::SiteDefaults;
 use crate::spark::submit::{
-    DEFAULT_MASTER, DRIVER_CLASS_PATH, JAVA_OPTIONS, LAUNCHER_OPTIONS, Submission, engine_child,
+    DRIVER_CLASS_PATH, JAVA_OPTIONS, LAUNCHER_OPTIONS, Submission, engine_child,
 };
 use crate::spark::{failed, installed, succession};
 use anyhow::bail;
@@ -419,7 +419,9 @@ fn properties(submission: &Submission<'_>) -> anyhow::Result<Properties> {
     properties.extend(explicit.map(|(key, explicit)| (key.clone(), explicit.value.clone())));
     properties.insert(MODE.into(), "client".into());
     let master = properties.entry("spark.master".into());
-    let master = master.or_insert_with(|| DEFAULT_MASTER.into()).clone();
+    let master = master
+        .or_insert_with(|| conf.default_master(&base.settings))
+        .clone();
     for (key, explicit) in &conf.explicit {
         check_in_client_mode(key, &explicit.value, &master)?;
     }

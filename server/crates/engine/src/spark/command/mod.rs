@@ -248,7 +248,7 @@ pub(super) struct Start {
     pub(super) late_conf: Properties,
     pub(super) defaults: Properties,
     pub(super) adjustments: Vec<Adjustment>,
-    pub(super) default_master: Option<&'static str>,
+    pub(super) default_master: Option<String>,
     pub(super) class_path: Vec<String>,
     /// The paths of stored files, by Spark's settings.
     pub(super) files: Properties,

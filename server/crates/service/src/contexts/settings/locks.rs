@@ -6,7 +6,7 @@
 //!
 //! | a maximum for | supplies, if neither request nor server sets it |
 //! | --- | --- |
-//! | `spark.cores.max` | the default of `num-cpu-cores`, up to the maximum |
+//! | `spark.cores.max` | the maximum; with the defaults of 0.5, at most 4 |
 //! | `spark.dynamicAllocation.maxExecutors`, `spark.executor.pyspark.memory` | the maximum |
 //! | `spark.executor.cores` | 1, because a standalone cluster would give all of a worker's |
 //! | instances, and the other cores and memory of executors, driver and YARN's master; `maxResultSize` | the default, up to the maximum |

@@ -14,6 +14,7 @@ use doyen_auth::caller::Caller;
 use doyen_config::Hidden;
 use doyen_config::context_settings::{self, Flat, HIDDEN, SettingError, restart};
 use doyen_config::spark_settings::{context_setting, spark_key};
+use doyen_config::versioned_defaults;
 use doyen_core::records::restart::RestartPolicy;
 use doyen_core::records::server_state::{self, ClassPathItem, ServerState};
 use doyen_support::text::cut;
@@ -406,7 +407,13 @@ fn merged(requested: &Layer, defaults: &Value) -> Layer {
     // The factory of the server's file is no choice of this client either.
     defaulted.extend(below.get(FACTORY).map(|_| FACTORY.to_owned()));
     defaulted.retain(|name| requested.get(name).is_none());
+    let version = below.values.get_key_value(versioned_defaults::KEY);
+    // Only the server's own has a single key, and no value of the request hides it.
+    let version = version.filter(|(_, (keys, _))| keys.len() == 1);
+    let version = version.map(|(path, value)| (path.clone(), value.clone()));
     let mut settings = requested.clone().over(below);
+    settings.values.remove(versioned_defaults::KEY);
+    settings.values.extend(version);
     settings
         .values
         .retain(|path, _| !server_state::is_reserved(path));
@@ -487,6 +494,15 @@ mod tests {
         let body = Layer::of_body(body.as_object().unwrap()).ok().unwrap();
         let query = Layer::of_query(pairs(query)).ok().unwrap();
         merged(&body.over(query), defaults)
+    }
+
+    #[test]
+    fn only_the_server_chooses_the_defaults() {
+        let new = json!({"doyen.defaults": "0.6"});
+        let stored = |query, defaults: &Value| layers(&json!({}), query, defaults).to_json();
+        assert_eq!(stored("doyen.defaults=0.5", &new), new);
+        assert_eq!(stored("doyen=1", &new)["doyen.defaults"], "0.6");
+        assert_eq!(stored("doyen.defaults=0.6", &json!({})), json!({}));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::{Layer, PROXY_USER, encode_within_limit, isolation, names_proxy_user,
 use crate::class_path::texts;
 use crate::{Error, Service};
 use doyen_auth::caller::Caller;
+use doyen_config::spark_settings::spark_key;
 use doyen_core::records::job::{BinaryType, ClassPathEntry};
 use doyen_core::records::server_state::ClassPathItem;
 use serde_json::Value;
@@ -46,6 +47,9 @@ pub(crate) fn check(
     requested
         .values
         .retain(|path, (_, value)| defaults.get(path) != Some(&*value));
+    // Nobody has asked for the built-in resources of that time either.
+    let is_built_in = |path: &str| stored.state.is_defaulted(path) && spark_key(path).is_some();
+    requested.values.retain(|path, _| !is_built_in(path));
     // What the rules of that time supplied follows today's.
     let supplied = &stored.state.supplied;
     let is_supplied = |path: &str| supplied.iter().any(|key| is_spelling(path, key));
