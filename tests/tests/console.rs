@@ -1,6 +1,7 @@
 //! The web console in a real browser. With `DOYEN_TEST_SCREENSHOTS=FOLDER`, pages are saved there.
 
 mod history;
+mod runs;
 mod sign_on;
 mod spark_ui;
 

@@ -27,7 +27,7 @@ async fn create(api: &Api, name: &str, setting: (&str, &str)) {
 }
 
 impl Visitor {
-    async fn texts(&self, selector: &str) -> Vec<String> {
+    pub(super) async fn texts(&self, selector: &str) -> Vec<String> {
         let all = format!("[...document.querySelectorAll({selector:?})].map((e) => e.textContent)");
         serde_json::from_value(self.browser.eval(&all).await.unwrap()).unwrap()
     }

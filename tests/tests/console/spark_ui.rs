@@ -110,7 +110,7 @@ impl Visitor {
     }
 
     /// Spark's pages do not update themselves.
-    async fn reload_until(&self, url: &str, text: &str) {
+    pub(super) async fn reload_until(&self, url: &str, text: &str) {
         let look = async || {
             self.browser.open(url).await.unwrap();
             let shown = self.value("document.body.innerText").await.to_string();

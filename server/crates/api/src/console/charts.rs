@@ -40,7 +40,7 @@ fn chart(title: &str, tone: &str, filter: &str, since: Stamp, counts: &[u64; MIN
     html! {
         figure class={ "card chart " (tone) } {
             figcaption {
-                a href={ "/console/jobs?" (filter) } { (title) ": " strong { (total) } }
+                a href={ "/console/jobs?kind=any&" (filter) } { (title) ": " strong { (total) } }
                 @if peak > 0 { span class="muted" { (summary) } }
             }
             svg viewBox=(view_box) preserveAspectRatio="none" role="img"

@@ -25,7 +25,7 @@ pub(super) async fn card(
         let jobs = url("/console/jobs?context=", earlier.id.as_str());
         rows.push([
             earlier.ended.map(time).unwrap_or_default(),
-            badge(earlier.state.name()),
+            super::contexts::state_badge(&earlier),
             html! { span class="clamp" { (describe_end(&earlier).unwrap_or_default()) } },
             text(&owner_name(&entry.owner)),
             html! {

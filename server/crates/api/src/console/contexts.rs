@@ -6,14 +6,17 @@ use crate::App;
 use crate::ui_link::{self, Link};
 use doyen_auth::Permission;
 use doyen_auth::caller::{Caller, other_creator};
-use doyen_core::records::context::ContextRecord;
+use doyen_core::jobs::end_cause::EndCause;
+use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::grants::{Grantee, Right};
 use doyen_core::time::Stamp;
+use doyen_jobs::connect::has_spark;
 use doyen_service::Error;
 use doyen_service::contexts::ended::{self, NAMES_MAX};
 use doyen_service::contexts::history::describe_end;
 use doyen_service::contexts::{self, VisibleContext, objects, silence};
 use doyen_service::grants::Kind;
+use doyen_service::jobs::content::adhoc_label;
 use doyen_service::jobs::list::{JobQuery, Load, loads};
 use doyen_service::owners::owner_name;
 use doyen_service::selection::Search;
@@ -21,7 +24,22 @@ use maud::{Markup, html};
 
 pub(super) fn link(context: &VisibleContext) -> Markup {
     let address = address(&context.record, &context.name);
-    html! { a href=(url("/console/contexts/", address)) { (context.name) } }
+    html! { a href=(url("/console/contexts/", address)) { (title(&context.record, &context.name)) } }
+}
+
+/// An ad-hoc context is called after its job, since its name begins with a UUID.
+fn title(context: &ContextRecord, name: &str) -> String {
+    let label = adhoc_label(name).filter(|_| context.adhoc);
+    label.map_or_else(|| name.to_owned(), |label| format!("{label} (ad hoc)"))
+}
+
+/// The context of one run or session is `FINISHED` also if that has failed, so it is shown as `ENDED`.
+pub(super) fn state_badge(context: &ContextRecord) -> Markup {
+    let was_for_one = context.adhoc || EndCause::of(context) == Some(EndCause::Livy);
+    badge(match context.state {
+        ContextState::Finished if was_for_one => "ENDED",
+        _ => context.state.name(),
+    })
 }
 
 /// The name or id of a context for a path. The name of an ended context can be reused.
@@ -83,7 +101,7 @@ pub(super) async fn list_page(
         let record = &context.record;
         [
             link(context),
-            badge(record.state.name()),
+            state_badge(record),
             text(&owner_name(&context.owner)),
             record.ended.map(time).unwrap_or_default(),
             html! { span class="clamp" { (describe_end(record).unwrap_or_default()) } },
@@ -110,7 +128,7 @@ pub(super) async fn list_page(
 
 fn state(context: &ContextRecord, silent_since: Option<Stamp>) -> Markup {
     html! {
-        (badge(context.state.name()))
+        (state_badge(context))
         @if let Some(since) = silent_since {
             " " span class="badge warn" { "driver silent" }
             " " span class="muted" { "last sign of life: " (time(since)) }
@@ -173,7 +191,7 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
     Ok(html! {
         div id="context" data-live {
             div class="title" {
-                h1 { (name) }
+                h1 { (title(record, name)) }
                 (state(record, found.silent_since))
                 div class="actions" {
                     (spark_ui(app, record, found.url.as_deref()))
@@ -200,6 +218,9 @@ pub(super) async fn page(app: &App, caller: &Caller, name: &str) -> Result<Marku
 fn summary(app: &App, found: &contexts::Context, load: Option<&Load>) -> Markup {
     let record = &found.record;
     let is_live = !record.state.is_final();
+    let lacks_ui = record.state == ContextState::Running
+        && has_spark(record)
+        && spark_ui(app, record, found.url.as_deref()).0.is_empty();
     facts(&[
         ("Server", code(record.server().unwrap_or_default())),
         ("Slots", html! { @if is_live { (slots(app, load)) } }),
@@ -222,6 +243,11 @@ fn summary(app: &App, found: &contexts::Context, load: Option<&Load>) -> Markup 
             "Attempt",
             html! { @if record.restart_policy().is_some() { (record.attempt()) } },
         ),
+        (
+            "Spark UI",
+            html! { @if lacks_ui { (widgets::spark_ui_is_off()) } },
+        ),
+        ("Name", html! { @if record.adhoc { (code(&record.name)) } }),
         ("Id", code(record.id.as_str())),
     ])
 }

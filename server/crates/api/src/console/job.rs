@@ -173,10 +173,12 @@ async fn class_path(app: &App, caller: &Caller, job: &JobRecord) -> Result<Marku
         true => ("Files", "File"),
         false => ("Class path", "Binary"),
     };
-    Ok(card(
-        title,
-        &table([noun, "Uploader", "Uploaded"], rows, ""),
-    ))
+    // Only a named binary has versions.
+    let files = match known.is_empty() {
+        true => table([noun], rows.map(|[name, ..]| [name]), ""),
+        false => table([noun, "Uploader", "Uploaded"], rows, ""),
+    };
+    Ok(card(title, &files))
 }
 
 /// A button for a job that has ended and that the caller may run again. If the name of its context has

@@ -3,16 +3,16 @@
 use super::widgets::{self, card, table, text, url};
 use super::{cause, frame, outcome};
 use crate::App;
-use crate::http::reply::Failure;
+use crate::http::reply::{self, Failure};
 use crate::http::request::{ApiRequest, Params};
 use crate::rest::jobs::list::parse;
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::JobRecord;
-use doyen_service::jobs::content::{self, Headline};
-use doyen_service::jobs::list::JobQuery;
+use doyen_service::jobs::content::{self, Headline, adhoc_label};
 use doyen_service::jobs::list::search::{self, Gaps};
+use doyen_service::jobs::list::{JobQuery, Kinds};
 use doyen_service::{Error, jobs};
 use doyen_stores::logs::status::Progress;
 use doyen_support::time::instant;
@@ -21,8 +21,43 @@ use uuid::Uuid;
 
 const JOBS_PER_PAGE: usize = 25;
 const RECENT_JOBS: usize = 6;
-const FILTERS: [&str; 6] = ["name", "status", "context", "user", "since", "until"];
+const FILTERS: [&str; 7] = [
+    "name", "kind", "status", "context", "user", "since", "until",
+];
 const STATUSES: [&str; 5] = ["RUNNING", "QUEUED", "FINISHED", "ERROR", "KILLED"];
+/// Each with its value of `kind`, and its label.
+const KINDS: [(Kinds, &str, &str); 6] = [
+    (Kinds::All, "any", "any"),
+    (Kinds::AllButStatements, "no-cell", "all but notebook cells"),
+    (Kinds::Applications, "application", "script or jar"),
+    (Kinds::Queries, "query", "SQL query"),
+    (Kinds::Statements, "cell", "notebook cell"),
+    (Kinds::Classes, "job", "job class or executable"),
+];
+
+/// Notebooks send many cells, some of them by themselves. Unless `kind` asks for them, only a search
+/// and a context's list have them.
+fn default_kinds(query: &Params) -> Kinds {
+    let is_given = |name| query.get(name).is_some_and(|value| !value.is_empty());
+    match is_given("name") || is_given("context") {
+        true => Kinds::All,
+        false => Kinds::AllButStatements,
+    }
+}
+
+fn with_kinds(list: JobQuery, query: &Params) -> Result<JobQuery, Failure> {
+    let kinds = match query.get("kind").unwrap_or_default() {
+        "" => default_kinds(query),
+        word => {
+            let known = KINDS.iter().find(|(_, value, _)| *value == word);
+            let reason = format!("expected one of {}", KINDS.map(|it| it.1).join(", "));
+            known
+                .ok_or_else(|| reply::bad_parameter("kind", &reason))?
+                .0
+        }
+    };
+    Ok(JobQuery { kinds, ..list })
+}
 
 pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Failure> {
     // A form also sends its empty fields, which the API would take for filters.
@@ -42,7 +77,7 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
         "limit={JOBS_PER_PAGE}&{filters}{}",
         cursor.as_deref().unwrap_or_default()
     );
-    let query = match parse(&Params::parse(&query)) {
+    let query = match parse(&Params::parse(&query)).and_then(|it| with_kinds(it, &request.query)) {
         Ok(query) => query,
         Err(refusal) => {
             let message = frame::message(&mut refusal.into_response()).await;
@@ -91,6 +126,8 @@ fn unsearched(gaps: &Gaps, first_page: &str) -> Markup {
 
 fn filter_form(query: &Params) -> Markup {
     let status = query.get("status").unwrap_or_default();
+    let kind = query.get("kind").unwrap_or_default();
+    let default = default_kinds(query);
     let times =
         "A date or a time in UTC, as the console prints it, or a duration before now, such as 2h";
     html! {
@@ -98,6 +135,16 @@ fn filter_form(query: &Params) -> Markup {
             label {
                 "Name"
                 input type="search" name="name" placeholder="Name, SQL or id" value=[query.get("name")];
+            }
+            label {
+                "Kind"
+                select name="kind" {
+                    @for (kinds, value, label) in KINDS {
+                        // The default has no value, so that it follows the other fields.
+                        @let value = if kinds == default && value != kind { "" } else { value };
+                        option value=(value) selected[value == kind] { (label) }
+                    }
+                }
             }
             label {
                 "Status"
@@ -204,10 +251,11 @@ fn row(
 
 /// Links by id, since another context may have the name by now.
 pub(super) fn context_link(name: &str, id: &ContextId, caller: &Caller) -> Markup {
+    let shown = adhoc_label(name).map_or(name, |_| "ad hoc");
     match name {
         "" => text("ad hoc"),
-        _ if !caller.has(Permission::ContextsRead) => text(name),
-        _ => html! { a href=(url("/console/contexts/", id.as_str())) { (name) } },
+        _ if !caller.has(Permission::ContextsRead) => text(shown),
+        _ => html! { a href=(url("/console/contexts/", id.as_str())) { (shown) } },
     }
 }
 

@@ -6,9 +6,11 @@ use super::widgets::{self, badge, url};
 use crate::App;
 use crate::http::reply::Failure;
 use crate::http::request::ApiRequest;
+use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
-use doyen_core::records::context::ContextState;
+use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::job::{JobRecord, JobState, Payload};
+use doyen_jobs::connect;
 use doyen_service::Error;
 use doyen_service::contexts::VisibleContext;
 use doyen_service::jobs::{self, rows};
@@ -47,6 +49,11 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
     })
 }
 
+/// What Spark Connect needs of a context, SQL needs too.
+fn has_own_spark(context: &ContextRecord) -> bool {
+    connect::unsuitable(context).is_none()
+}
+
 /// It shows the job's query, so that it can be changed and run again.
 fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -> Markup {
     let config = match job.map(|job| (job.sync, &job.config)) {
@@ -55,9 +62,9 @@ fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -
     };
     let parameters = &config["doyen"]["parameters"];
     let has_parameters = parameters.as_object().is_some_and(|all| !all.is_empty());
-    let running = contexts
-        .iter()
-        .filter(|context| context.record.state == ContextState::Running && !context.record.adhoc);
+    let running = contexts.iter().filter(|context| {
+        context.record.state == ContextState::Running && has_own_spark(&context.record)
+    });
     // Anybody can share a context with the caller or transfer it to them, and would then read the
     // query and its rows.
     let own = running
@@ -68,6 +75,11 @@ fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -
     let running: Vec<&str> = running.map(|context| context.name.as_str()).collect();
     let chosen = job.map(|job| job.context_name.as_str());
     html! {
+        @if running.is_empty() && caller.has(Permission::ContextsRead) {
+            p id="no-context" class="notice warn" {
+                "No running context can run SQL. " a href="/console/contexts" { "Create one" } " with Spark."
+            }
+        }
         form id="query" class="fields" method="dialog" {
             label class="wide" {
                 "Statements"

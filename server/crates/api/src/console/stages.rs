@@ -1,6 +1,6 @@
 //! What a job ran in Spark: its summary, with links into Spark's UI.
 
-use super::widgets::{badge, duration, table, text};
+use super::widgets::{badge, duration, spark_ui_is_off, table, text};
 use crate::App;
 use crate::ui_link::{Link, is_offered};
 use doyen_auth::Permission;
@@ -29,19 +29,13 @@ pub(super) async fn card(
     let Some(record) = spark_ui::summary(&app.service, job).await? else {
         return Ok(html! {});
     };
-    let has_links =
-        caller.has(Permission::ContextsRead) && (is_offered(app, false) || is_offered(app, true));
+    let is_served = is_offered(app, false) || is_offered(app, true);
+    let has_links = caller.has(Permission::ContextsRead) && is_served;
     let link = |page: String, label: Markup| {
         html! {
             @if has_links {
                 a href=(Link::of_job(&job.context, &record, page)) target="_blank" { (label) }
             } @else { (label) }
-        }
-    };
-    let latest = |latest: &Latest, page: &str| {
-        html! {
-            @if latest.count > latest.ids.len() as u64 { span class="muted" { "the last of " (latest.count) ": " } }
-            @for id in &latest.ids { (link(format!("{page}/?id={id}"), html! { "#" (id) })) " " }
         }
     };
     let summary = &record.summary;
@@ -66,8 +60,11 @@ pub(super) async fn card(
         "Spill",
     ];
     let facts = [
-        ("Spark jobs", latest(&summary.spark_jobs, "jobs/job")),
-        ("Query plans", latest(&summary.queries, "SQL/execution")),
+        ("Spark jobs", latest(&summary.spark_jobs, "jobs/job", link)),
+        (
+            "Query plans",
+            latest(&summary.queries, "SQL/execution", link),
+        ),
         (
             "Stages",
             html! { (summary.stage_count) " in " (duration(summary.millis)) },
@@ -76,6 +73,7 @@ pub(super) async fn card(
         ("Input", size(summary.total.input)),
         ("Shuffle", shuffle(&summary.total)),
         ("Spill", size(summary.total.spill)),
+        ("Spark UI", html! { @if !is_served { (spark_ui_is_off()) } }),
     ];
     Ok(html! {
         section class="card" {
@@ -89,6 +87,24 @@ pub(super) async fn card(
             }
         }
     })
+}
+
+/// How many there are, with links to the pages of the last ones.
+fn latest(latest: &Latest, page: &str, link: impl Fn(String, Markup) -> Markup) -> Markup {
+    html! {
+        @if latest.count > 0 {
+            (latest.count) " "
+            span class="muted" {
+                "(" @if latest.count > latest.ids.len() as u64 { "last " }
+                @if latest.ids.len() == 1 { "id" } @else { "ids" }
+                @for (index, id) in latest.ids.iter().enumerate() {
+                    @if index > 0 { "," }
+                    " " (link(format!("{page}/?id={id}"), html! { (id) }))
+                }
+                ")"
+            }
+        }
+    }
 }
 
 /// What a stage is called, and Spark's own name for it if that adds a place in the user's code.

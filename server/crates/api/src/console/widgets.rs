@@ -140,6 +140,10 @@ pub(super) fn spark_ui(address: &str) -> Markup {
     html! { a class="button" href=(address) target="_blank" rel="noopener noreferrer" { "Spark UI" } }
 }
 
+pub(super) fn spark_ui_is_off() -> Markup {
+    html! { span class="muted" { "off: the servers need " (code("doyen.spark-ui.port")) } }
+}
+
 /// A page's heading, with a form that searches its list by name.
 pub(super) fn title_with_search(title: &str, search: Option<&str>) -> Markup {
     html! {

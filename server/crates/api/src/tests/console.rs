@@ -130,7 +130,10 @@ async fn statement_colour_follows_output() {
             move_to_binary_store(&world, job.result.as_mut().unwrap());
         }
         world.put_job(&job);
-        for page in ["/console/jobs", &format!("/console/jobs/{}", job.id)] {
+        for page in [
+            "/console/jobs?kind=cell",
+            &format!("/console/jobs/{}", job.id),
+        ] {
             check(&world.get(page).await.body, &present, &absent);
         }
         assert_eq!(world.get("/jobs").await.json()[0]["status"], "FINISHED");
@@ -209,4 +212,58 @@ async fn hidden_text_never_shown() {
             check(&page, &[], &["SqlQuery.scala"]);
         }
     }
+}
+
+#[tokio::test]
+async fn list_filters_by_kind() {
+    let world = World::new();
+    let etl = running(&world);
+    let jobs = [
+        finished(&etl, "main:load.py", &json!({}), "{}"),
+        query(&etl, "select 1"),
+        statement(&etl, "{}"),
+        job(&etl, JobState::Running),
+    ];
+    jobs.iter().for_each(|job| world.put_job(job));
+    for (filter, expected) in [
+        ("", "++-+"),
+        ("kind=&status=FINISHED", "++--"),
+        ("context=etl", "++++"),
+        ("context=etl&kind=no-cell", "++-+"),
+        ("kind=any", "++++"),
+        ("kind=application", "+---"),
+        ("kind=query&name=select", "-+--"),
+        ("kind=query&name=prices", "----"),
+        ("kind=cell", "--+-"),
+        ("kind=job", "---+"),
+    ] {
+        let page = world.get(&format!("/console/jobs?{filter}")).await.body;
+        let is_shown = jobs.iter().map(|job| page.contains(job.id.as_str()));
+        let shown: String = is_shown.map(|it| if it { '+' } else { '-' }).collect();
+        assert_eq!(shown, expected, "{filter}");
+    }
+    let refused = world.get("/console/jobs?kind=cells").await.body;
+    check(&refused, &["bad-filter", "expected one of any, "], &[]);
+}
+
+/// Whoever shares a context with the caller would read their query.
+#[tokio::test]
+async fn sql_page_preselects_own_spark() {
+    let folder = tempfile::tempdir().unwrap();
+    let (world, [alice, bob]) = with_logins(folder.path());
+    for (name, engine) in [("a", "process"), ("b", "application"), ("team", "spark")] {
+        world.put_context(&ContextRecord {
+            user: "alice".to_owned(),
+            settings: json!({"doyen": {"engine": engine}}).to_string(),
+            ..context(name, ContextState::Running)
+        });
+    }
+    let send = async |line: &str, login: &str| world.send(line, &[login], Body::empty()).await.body;
+    send("POST /contexts/team/grants?user=bob&right=use", &alice).await;
+    let offered = r#"<option value="team">"#;
+    let page = send("GET /console/sql", &alice).await;
+    let unsuitable = [r#"value="a""#, r#"value="b""#];
+    check(&page, &[r#"required value="team""#, offered], &unsuitable);
+    let page = send("GET /console/sql", &bob).await;
+    check(&page, &[offered], &["required value="]);
 }

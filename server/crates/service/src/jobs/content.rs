@@ -106,6 +106,15 @@ pub async fn shared_context(service: &Service, job: &JobRecord) -> Result<Option
         .map(|context| context.name))
 }
 
+/// For the name of an ad-hoc context, `[USER~]UUID-LABEL`: its job's file or class, which may be cut.
+pub fn adhoc_label(context: &str) -> Option<&str> {
+    let starts = context.match_indices('~').map(|(at, _)| at + 1);
+    [0].into_iter().chain(starts).find_map(|start| {
+        let (id, rest) = context[start..].split_at_checked(uuid::fmt::Hyphenated::LENGTH)?;
+        uuid::Uuid::try_parse(id).ok().and(rest.strip_prefix('-'))
+    })
+}
+
 /// `None` if the job has no result, returns a value of its own, or its result cannot be read now.
 pub async fn outcome(service: &Service, job: &JobRecord) -> Option<Outcome> {
     let kind = shown_kind(job);

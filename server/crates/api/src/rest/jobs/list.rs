@@ -11,7 +11,7 @@ use axum::response::Response;
 use doyen_core::time::Stamp;
 use doyen_jobs::description;
 use doyen_service::jobs::content::headlines;
-use doyen_service::jobs::list::{self, JobQuery};
+use doyen_service::jobs::list::{self, JobQuery, Kinds};
 use doyen_service::selection::Search;
 use doyen_support::typed_time;
 use std::collections::BTreeMap;
@@ -88,6 +88,7 @@ pub(crate) fn parse(query: &Params) -> Result<JobQuery, Failure> {
     Ok(JobQuery {
         criteria: query.criteria(),
         name: Search::new(query.get("name")),
+        kinds: Kinds::All,
         since: time(query, "since")?,
         until: time(query, "until")?,
         id: query.parsed("idPrefix", "the beginning of a job's id")?,

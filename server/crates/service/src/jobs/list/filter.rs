@@ -3,7 +3,7 @@
 //! A job's *position* is the name of its record, a UUID of version 7 that sorts by the time of the
 //! submission. Pages are cut by position, so a job is on exactly one page, whatever ends meanwhile.
 
-use super::{IdPrefix, JobQuery};
+use super::{IdPrefix, JobQuery, Kinds};
 use crate::grants::SharedContexts;
 use crate::jobs::content::has_description;
 use crate::selection::{Search, Selection};
@@ -81,6 +81,7 @@ struct StateName {
 pub(super) struct JobFilter {
     pub(super) selection: Selection,
     name: Search,
+    kinds: Kinds,
     needs_description: bool,
     started: Range<Stamp>,
     id: Option<IdPrefix>,
@@ -107,6 +108,7 @@ impl JobFilter {
                 shared: SharedContexts::default(),
             },
             name: query.name.clone(),
+            kinds: query.kinds,
             needs_description: false,
             started,
             id: query.id.clone(),
@@ -133,7 +135,10 @@ impl JobFilter {
 
     /// Whether it may pass over whole classes of jobs.
     pub(super) fn is_selective(&self) -> bool {
-        self.selection.is_selective() || !self.name.is_empty() || self.needs_description
+        self.selection.is_selective()
+            || !self.name.is_empty()
+            || self.needs_description
+            || self.kinds != Kinds::All
     }
 
     pub(super) fn admits(&self, job: &JobRecord) -> bool {
@@ -158,7 +163,7 @@ impl JobFilter {
     }
 
     const fn admits_kind(&self, kind: JobKind<'_>) -> bool {
-        !self.needs_description || has_description(kind)
+        self.kinds.admit(kind) && (!self.needs_description || has_description(kind))
     }
 
     pub(super) fn admits_position(&self, name: &str) -> bool {

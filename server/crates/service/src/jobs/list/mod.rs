@@ -20,6 +20,7 @@ use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
 use doyen_core::identity::ContextId;
 use doyen_core::records::job::{JobRecord, JobState, Payload};
+use doyen_core::records::job_kind::JobKind;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::Snapshot;
 use doyen_core::time::Stamp;
@@ -53,6 +54,7 @@ pub struct JobQuery {
     pub criteria: Criteria,
     /// In the main class, the name of a binary or that of the context.
     pub name: Search,
+    pub kinds: Kinds,
     /// Started at or after this time.
     pub since: Option<Stamp>,
     /// Started before this time.
@@ -62,6 +64,32 @@ pub struct JobQuery {
     /// From the previous page.
     pub cursor: Option<Uuid>,
     pub limit: usize,
+}
+
+/// Which kinds of job a list has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Kinds {
+    #[default]
+    All,
+    AllButStatements,
+    Applications,
+    Queries,
+    Statements,
+    /// Job classes and executables.
+    Classes,
+}
+
+impl Kinds {
+    const fn admit(self, kind: JobKind<'_>) -> bool {
+        match self {
+            Self::All => true,
+            Self::AllButStatements => !matches!(kind, JobKind::Statement),
+            Self::Applications => kind.is_application(),
+            Self::Queries => matches!(kind, JobKind::Query),
+            Self::Statements => matches!(kind, JobKind::Statement),
+            Self::Classes => matches!(kind, JobKind::Job(_)),
+        }
+    }
 }
 
 /// One page of jobs, without their configurations and results.
