@@ -263,3 +263,64 @@ async fn refusal_reveals_nothing_hidden() {
     run(&ann, "contexts delete secret").await.ok();
     run(&bob, "contexts delete own").await.ok();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn name_stands_for_newest_visible_job() {
+    let site = TwoUsers::start().await;
+    let (ann, bob) = (site.ann.clone(), site.bob.clone());
+    let run = |token: &str, line: &str| site.command(token, line).end();
+    let mut jobs = Vec::new();
+    for (token, class, context) in [
+        (&ann, "cafe", "secret"),
+        (&ann, "cafe", "secret"),
+        (&ann, "cafe-au-lait", "secret"),
+        (&bob, "cafe", "own"),
+    ] {
+        let line = format!("submit echo {class} --context {context} --set a=1 -w --json");
+        jobs.push(run(token, &line).await.json()["jobId"].clone());
+    }
+    for (name, newest) in [("cafe", 1), ("echo", 2)] {
+        let shown = run(&ann, &format!("jobs {name} --json")).await;
+        assert_eq!(shown.json()["jobId"], jobs[newest]);
+    }
+    let log = run(&ann, "logs cafe").await;
+    assert_eq!(log.ok(), "job cafe");
+    log.fails(0, jobs[1].as_str().unwrap());
+    assert_eq!(run(&ann, "wait cafe").await.json(), json!({"a": 1}));
+    run(&bob, "logs cafe-au-lait").await.fails(1, "HTTP 404");
+    for line in ["kill cafe", "rerun cafe"] {
+        let refused = run(&ann, line).await;
+        refused.fails(2, "needs a job's id");
+        refused.fails(2, jobs[0].as_str().unwrap());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn context_takes_options_of_run() {
+    let cluster = cluster(1).await;
+    let user = User::new(&[cluster.url(0)]);
+    user.write(
+        "spark.properties",
+        "spark.a 1x\nspark.b 1x\nspark.executor.memory 1g\n",
+    );
+    user.write(
+        "etl.conf",
+        "spark.context-settings.spark { a = 0x, c = 0x }",
+    );
+    for (name, more) in [
+        ("plain", "--set spark.c=0x"),
+        ("filed", "--config etl.conf"),
+    ] {
+        let line = format!(
+            "contexts create {name} --engine process --properties-file spark.properties {more} \
+             --conf spark.b=2x --set spark.executor.memory=2g --executor-memory 3g"
+        );
+        let created = user.run(&line).await;
+        created.ok();
+        assert!(!created.stderr.contains("warning"), "{created:?}");
+        let config = cluster.api(0).get(format!("/contexts/{name}/config")).await;
+        let expected = json!({"a": "1x", "b": "2x", "c": "0x", "executor": {"memory": "3g"}});
+        assert_eq!(config.unwrap().json()["settings"]["spark"], expected);
+    }
+    stop_clean(cluster, &["plain", "filed"]).await;
+}

@@ -29,7 +29,7 @@ Examples:
 const CONTEXTS_EXAMPLES: &str = "\
 Examples:
   doyen contexts
-  doyen contexts create etl --set num-cpu-cores=8 --set spark.master=yarn
+  doyen contexts create etl --master yarn --executor-memory 4g --conf spark.speculation=true
   doyen contexts create scripts --engine process
   doyen contexts show etl --json | jq -r .state
   doyen contexts delete etl";
@@ -104,8 +104,9 @@ Examples:
   doyen jobs JOB
   doyen jobs --status running --json | jq -r '.[].jobId'
 
-Every command takes the beginning of an id, if only one of your jobs has it. A
-kill or rerun needs eight characters, and an imported job its whole id.";
+JOB is an id, or its beginning if only one of your jobs has it, or the name of a
+file, class or run, which stands for the newest such job. A kill or rerun needs
+eight characters of the id, and an imported job its whole id.";
 
 const SHOW_JOB_EXAMPLES: &str = "\
 Examples:
@@ -128,7 +129,7 @@ be read now as ENDED. For --json, --status and `doyen wait` both are FINISHED.";
 const LOGS_EXAMPLES: &str = "\
 Examples:
   doyen logs JOB
-  doyen logs -f JOB
+  doyen logs -f load.py
   doyen logs -f --context etl
 
 If a server fails, the output continues from another at the same byte.";
@@ -283,7 +284,7 @@ pub(super) enum ContextsVerb {
     },
     /// Create a context and wait until it runs
     #[command(after_help = CONTEXTS_EXAMPLES)]
-    Create(CreateContextArgs),
+    Create(Box<CreateContextArgs>),
     /// Stop a context with its jobs and wait until it has ended
     #[command(after_help = CONTEXTS_EXAMPLES)]
     Delete {
@@ -310,6 +311,11 @@ pub(super) struct CreateContextArgs {
     /// One context setting, which overrides the file; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = Setting::parse)]
     pub(super) set: Vec<Setting>,
+    /// The same, as `doyen run` spells it; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
+    pub(super) conf: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(super) settings: SettingArgs,
     /// Repeating the command with this key creates no second context (default: a random key)
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     pub(super) idempotency_key: Option<String>,
@@ -332,9 +338,9 @@ pub(crate) struct RunArgs {
     /// A setting of Spark or of the context; may be repeated
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = setting)]
     pub(super) conf: Vec<(String, String)>,
-    /// Settings in the format of spark-defaults.conf, which the options override
-    #[arg(long, value_name = "FILE")]
-    pub(super) properties_file: Option<PathBuf>,
+    /// The application's name in Spark and in lists of jobs
+    #[arg(long)]
+    pub(super) name: Option<String>,
     /// Jars for driver and executors, separated by commas
     #[arg(long, value_name = "FILES", value_delimiter = ',')]
     pub(super) jars: Vec<String>,
@@ -368,9 +374,12 @@ pub(crate) struct RunArgs {
     pub(super) connection: ConnectionArgs,
 }
 
-/// The options that stand for one setting each.
+/// The options that stand for settings of Spark.
 #[derive(Debug, Args)]
 pub(super) struct SettingArgs {
+    /// Settings in the format of spark-defaults.conf, which the options override
+    #[arg(long, value_name = "FILE")]
+    pub(super) properties_file: Option<PathBuf>,
     /// Maven coordinates of jars, separated by commas
     #[arg(long, value_name = "COORDINATES")]
     pub(super) packages: Option<String>,
@@ -380,9 +389,6 @@ pub(super) struct SettingArgs {
     /// More Maven repositories, separated by commas
     #[arg(long, value_name = "URLS")]
     pub(super) repositories: Option<String>,
-    /// The application's name in Spark
-    #[arg(long)]
-    pub(super) name: Option<String>,
     /// Spark's master (default: the server's)
     #[arg(long, value_name = "URL")]
     pub(super) master: Option<String>,
@@ -548,7 +554,7 @@ fn parameter(text: &str) -> anyhow::Result<(String, Value)> {
 
 #[derive(Debug, Args)]
 pub(crate) struct WaitArgs {
-    /// The job's id, or its beginning
+    /// The job's id, its beginning, or its name
     #[arg(value_parser = name)]
     pub(super) job: String,
     /// Print the job's log to standard error as it comes
@@ -601,7 +607,7 @@ pub(super) enum JobsVerb {
     /// Show a job, with its result
     #[command(after_help = SHOW_JOB_EXAMPLES)]
     Show {
-        /// The job's id, or its beginning
+        /// The job's id, its beginning, or its name
         #[arg(value_parser = name)]
         job: String,
     },
@@ -622,7 +628,7 @@ fn statuses() -> [PossibleValue; 7] {
 
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// The job's id, or its beginning
+    /// The job's id, its beginning, or its name
     #[arg(value_parser = name, required_unless_present = "context")]
     pub(super) job: Option<String>,
     /// Print the log of this context instead

@@ -3,7 +3,7 @@
 use super::args::{ContextsVerb, CreateContextArgs};
 use super::job_details::detail;
 use super::output::{self, cell, time};
-use super::settings;
+use super::settings::{self, Setting};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
@@ -14,6 +14,7 @@ use doyen_support::text;
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -123,17 +124,32 @@ pub(super) fn spark_ui(link: Option<&str>, of_driver: Option<&str>) -> String {
     }
 }
 
+/// `--set` ranks as `--conf` does. It stays as it is given unless an option replaces it, so that the
+/// server warns of a key that it repeats.
+fn with_options(client: &Client, args: &CreateContextArgs) -> Result<Vec<Setting>, Error> {
+    let pair = |setting: &Setting| (setting.key.clone(), setting.value.clone());
+    let given: Vec<_> = args.set.iter().map(pair).chain(args.conf.clone()).collect();
+    let mut all = args.settings.resolve(client, &given)?;
+    let last: BTreeMap<_, _> = args.set.iter().map(pair).collect();
+    let mut set = args.set.clone();
+    set.retain(|setting| all.get(&setting.key) == last.get(&setting.key));
+    all.retain(|key, value| last.get(key) != Some(value));
+    set.extend(all.into_iter().map(|(key, value)| Setting { key, value }));
+    Ok(set)
+}
+
 async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result<(), Error> {
     let name = &args.name;
     let mut request = Request::new(Method::POST, &["contexts", name])
         .idempotent(args.idempotency_key.as_deref())
         .query("doyen.engine", args.engine.as_ref());
+    let set = with_options(client, args)?;
     if let Some(file) = &args.config {
         // The body wins over the query, so what overrides the file must be in the body too.
-        let body = settings::body(Some(file), &args.set, "spark.context-settings.")?;
+        let body = settings::body(Some(file), &set, "spark.context-settings.")?;
         request = request.body(body);
     } else {
-        for setting in &args.set {
+        for setting in &set {
             request = request.query(&setting.key, Some(&setting.value));
         }
     }

@@ -1,12 +1,14 @@
-//! The beginning of a job's id in place of the whole.
+//! The beginning of a job's id, or its name, in place of the whole id.
 //!
 //! It is resolved once, so that a retry cannot reach another job that has begun to match meanwhile.
 
+use super::job_names;
 use super::jobs::{Job, status, title};
 use super::output::time;
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
+use doyen_auth::ANONYMOUS;
 use doyen_service::jobs::list::IdPrefix;
 use uuid::Uuid;
 
@@ -16,11 +18,34 @@ const SHORT_LENGTH: usize = 18;
 /// Fewer characters are common to jobs of different minutes, and `0` begins every id.
 const TO_CHANGE_LENGTH_MIN: usize = 8;
 
-/// The whole id. A text that begins no id stays as it is, and the server reports it.
+/// The whole id. A name stands for its newest job. Any other text stays, and the server reports it.
 pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error> {
-    let prefix = text.parse::<IdPrefix>().ok();
-    let Some(prefix) = prefix.filter(|_| Uuid::try_parse(text).is_err()) else {
+    if let Some(id) = by_id(client, text).await? {
+        return Ok(id);
+    }
+    let jobs = job_names::find(client, text).await?;
+    let Some(job) = jobs.first() else {
         return Ok(text.to_owned());
+    };
+    let owner = match &*job.user {
+        "" | ANONYMOUS => String::new(),
+        user => format!(" by {user}"),
+    };
+    client.progress.note(&format!(
+        "the newest {text} is job {}, started at {}{owner}",
+        job.job_id,
+        time(&job.start_time)
+    ));
+    Ok(job.job_id.to_string())
+}
+
+/// `None` if the text begins no id.
+async fn by_id(client: &Client, text: &str) -> Result<Option<String>, Error> {
+    if Uuid::try_parse(text).is_ok() {
+        return Ok(Some(text.to_owned()));
+    }
+    let Ok(prefix) = text.parse::<IdPrefix>() else {
+        return Ok(None);
     };
     let request = Request::get(&["jobs"])
         .query("idPrefix", Some(text))
@@ -30,18 +55,31 @@ pub(super) async fn resolve(client: &Client, text: &str) -> Result<String, Error
     if !jobs.iter().all(|job| prefix.matches(&job.job_id)) {
         let note = "this server is too old to find a job by a part of its id; give the whole id";
         client.progress.note(note);
-        return Ok(text.to_owned());
+        return Ok(Some(text.to_owned()));
     }
     match jobs.as_slice() {
-        [] => Ok(text.to_owned()),
-        [job] => Ok(job.job_id.to_string()),
-        several => Err(Error::Usage(ambiguous(text, several))),
+        [] => Ok(None),
+        [job] => Ok(Some(job.job_id.to_string())),
+        several => Err(Error::Usage(format!(
+            "the ids of several jobs begin with {text}; give more of one:{}",
+            candidates(several)
+        ))),
     }
 }
 
-/// The same for a job that is killed or run again, which a stray number must not select.
+/// The same for a job that is killed or run again, which neither a stray number must select, nor a
+/// name that a newer job or another user may have too.
 pub(super) async fn resolve_to_change(client: &Client, text: &str) -> Result<String, Error> {
-    let id = resolve(client, text).await?;
+    let Some(id) = by_id(client, text).await? else {
+        let jobs = job_names::find(client, text).await?;
+        return match jobs.as_slice() {
+            [] => Ok(text.to_owned()),
+            jobs => Err(Error::Usage(format!(
+                "this command needs a job's id; these are named {text}:{}",
+                candidates(jobs)
+            ))),
+        };
+    };
     if id != text && text.len() < TO_CHANGE_LENGTH_MIN {
         return Err(Error::Usage(format!(
             "{text} is too short to be sure that you mean job {id}; give at least \
@@ -51,7 +89,7 @@ pub(super) async fn resolve_to_change(client: &Client, text: &str) -> Result<Str
     Ok(id)
 }
 
-fn ambiguous(text: &str, jobs: &[Job]) -> String {
+fn candidates(jobs: &[Job]) -> String {
     let line = |job: &Job| {
         let started = time(&job.start_time);
         format!(
@@ -66,7 +104,7 @@ fn ambiguous(text: &str, jobs: &[Job]) -> String {
         true => "\n  and more",
         false => "",
     };
-    format!("the ids of several jobs begin with {text}; give more of one:{lines}{more}")
+    lines + more
 }
 
 /// What a list shows of one of its ids. It is whole if another begins alike, and for an imported

@@ -11,6 +11,7 @@ use doyen_api::rest::responses::{
 };
 use doyen_core::records::job_kind::JobKind;
 use doyen_jobs::description::{Outcome, file_name};
+use doyen_service::jobs::content::adhoc_label;
 use doyen_service::selection::status_named;
 use doyen_stores::records;
 use doyen_support::text;
@@ -134,8 +135,6 @@ fn print_table(jobs: &[Job]) {
     let is_terminal = std::io::stdout().is_terminal();
     let rows = jobs.iter().map(|job| {
         let id = job.job_id.to_string();
-        let binaries = job.binaries.iter().flatten();
-        let names: Vec<&str> = binaries.map(|binary| file_name(&binary.name)).collect();
         vec![
             match is_terminal {
                 true => ids::short(&id, &sorted_ids).to_owned(),
@@ -146,13 +145,30 @@ fn print_table(jobs: &[Job]) {
             duration(job),
             shared_context(job).unwrap_or("(ad-hoc)").to_owned(),
             title(job),
-            names.join(","),
+            files(job),
             job.user.to_string(),
         ]
     });
     let headings = ["job", "status", "started", "duration", "context", "title"];
-    let wrapped = ["context", "title", "binary"];
-    output::table_with(&headings, &["binary", "owner"], &wrapped, rows.collect());
+    let (headings, rows) = output::without_empty(&headings, &["binary", "owner"], rows.collect());
+    if !is_terminal {
+        return output::table(&headings, &[], rows);
+    }
+    let fit = output::Fit {
+        width: text::width(),
+        cut: &["context", "title", "binary", "owner"],
+        dropped: &["binary", "duration", "owner", "started", "context"],
+    };
+    text::line(&fit.table(headings, rows));
+}
+
+/// The first file, and how many follow it.
+fn files(job: &Job) -> String {
+    match job.binaries.as_deref().unwrap_or_default() {
+        [] => String::new(),
+        [only] => file_name(&only.name).to_owned(),
+        [first, rest @ ..] => format!("{},+{}", file_name(&first.name), rest.len()),
+    }
 }
 
 /// As in the console: the API calls a statement `FINISHED` also if it has raised an error.
@@ -215,14 +231,8 @@ async fn list<T: DeserializeOwned>(
 pub(super) fn shared_context(job: &Job) -> Option<&str> {
     let name = &*job.context;
     let suffix = JobKind::decode(&job.class_path).context_suffix();
-    let is_adhoc = |name: &str| {
-        name.split_at_checked(uuid::fmt::Hyphenated::LENGTH)
-            .is_some_and(|(id, rest)| {
-                let label = rest.strip_prefix('-');
-                uuid::Uuid::try_parse(id).is_ok() && label.is_some_and(|it| suffix.starts_with(it))
-            })
-    };
-    (name != "<<ad-hoc>>" && !name.split('~').any(is_adhoc)).then_some(name)
+    let is_adhoc = adhoc_label(name).is_some_and(|label| suffix.starts_with(label));
+    (name != "<<ad-hoc>>" && !is_adhoc).then_some(name)
 }
 
 /// An executable's argument may look like the marker of another kind. Older servers send no `kind`.

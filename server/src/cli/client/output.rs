@@ -3,7 +3,7 @@
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Response;
-use comfy_table::ColumnConstraint;
+use comfy_table::{ColumnConstraint, Row, Width};
 use doyen_api::rest::responses::{Exception, Success};
 use doyen_support::terminal::{readable, without_commands};
 use doyen_support::text;
@@ -62,9 +62,7 @@ pub(super) fn table(headings: &[&str], wrapped: &[&str], rows: Vec<Vec<String>>)
     let mut table = text::table(headings, text::width());
     for (column, heading) in table.column_iter_mut().zip(headings) {
         if is_terminal && wrapped.contains(heading) {
-            column.set_constraint(ColumnConstraint::LowerBoundary(comfy_table::Width::Fixed(
-                14,
-            )));
+            column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(14)));
         } else {
             column.set_constraint(ColumnConstraint::ContentWidth);
         }
@@ -78,8 +76,18 @@ pub(super) fn table_with(
     headings: &[&str],
     optional: &[&str],
     wrapped: &[&str],
-    mut rows: Vec<Vec<String>>,
+    rows: Vec<Vec<String>>,
 ) {
+    let (all, rows) = without_empty(headings, optional, rows);
+    table(&all, wrapped, rows);
+}
+
+/// The headings and the rows, without those of the last columns that are empty.
+pub(super) fn without_empty<'a>(
+    headings: &[&'a str],
+    optional: &[&'a str],
+    mut rows: Vec<Vec<String>>,
+) -> (Vec<&'a str>, Vec<Vec<String>>) {
     let mut all = [headings, optional].concat();
     for column in (headings.len()..all.len()).rev() {
         if rows.iter().all(|row| row[column].is_empty()) {
@@ -89,7 +97,68 @@ pub(super) fn table_with(
             }
         }
     }
-    table(&all, wrapped, rows);
+    (all, rows)
+}
+
+/// How a table with one line for each row is made to fit a terminal.
+pub(super) struct Fit<'a> {
+    pub(super) width: u16,
+    /// The columns whose texts may be cut.
+    pub(super) cut: &'a [&'a str],
+    /// Those that are left out if that is not enough, in this order.
+    pub(super) dropped: &'a [&'a str],
+}
+
+impl Fit<'_> {
+    const CUT_WIDTH_MIN: u16 = 14;
+    const PADDING: u16 = 2;
+
+    pub(super) fn table(&self, mut headings: Vec<&str>, mut rows: Vec<Vec<String>>) -> String {
+        let mut dropped = self.dropped.iter();
+        loop {
+            let mut table = text::table(&headings, self.width);
+            table.set_delimiter('\0').set_truncation_indicator("…");
+            for cells in &rows {
+                let mut row = Row::from(cells);
+                row.max_height(1);
+                table.add_row(row);
+            }
+            let mut widths = table.column_max_content_widths();
+            if !self.narrow(&headings, &mut widths)
+                && let Some(column) =
+                    dropped.find_map(|name| headings.iter().position(|it| it == name))
+            {
+                headings.remove(column);
+                for row in &mut rows {
+                    row.remove(column);
+                }
+                continue;
+            }
+            let fixed = |width: u16| Width::Fixed(width.saturating_add(Self::PADDING));
+            table.set_constraints(
+                widths
+                    .into_iter()
+                    .map(fixed)
+                    .map(ColumnConstraint::Absolute),
+            );
+            return text::rendered(&table);
+        }
+    }
+
+    /// Cuts the widest columns first. Returns whether the table fits then.
+    fn narrow(&self, headings: &[&str], widths: &mut [u16]) -> bool {
+        let padded = widths
+            .iter()
+            .map(|it| usize::from(*it) + usize::from(Self::PADDING));
+        let excess = padded.sum::<usize>().saturating_sub(self.width.into());
+        (0..excess).all(|_| {
+            let columns = widths.iter_mut().zip(headings);
+            let cuttable = columns.filter(|(_, name)| self.cut.contains(name));
+            let widest = cuttable.map(|(width, _)| width).max();
+            let widest = widest.filter(|width| **width > Self::CUT_WIDTH_MIN);
+            widest.map(|width| *width -= 1).is_some()
+        })
+    }
 }
 
 /// As much of a checksum as tells versions apart.
@@ -148,6 +217,34 @@ pub(super) fn warnings(client: &Client, success: &Success) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn table_fits_every_width() {
+        let row = [
+            "019b6f3a-1c2d-7e4f",
+            &"日本 語".repeat(40),
+            &"a.py,".repeat(40),
+        ];
+        for width in 40..400 {
+            let fit = Fit {
+                width,
+                cut: &["title", "binary"],
+                dropped: &["binary"],
+            };
+            let rows = vec![row.map(str::to_owned).to_vec()];
+            let table = fit.table(vec!["job", "title", "binary"], rows);
+            let [_, line] = table.lines().collect::<Vec<_>>()[..] else {
+                panic!("{table}");
+            };
+            let cells = line.chars().map(|c| 1 + usize::from(c > '\u{3000}'));
+            assert!(
+                cells.sum::<usize>() <= usize::from(width),
+                "{width}: {table}"
+            );
+            assert!(line.contains(row[0]) && line.contains('…'), "{table}");
+            assert_eq!(line.contains("a.py"), width >= 52, "{width}: {table}");
+        }
+    }
 
     #[test]
     fn terminal_gets_no_control_codes() {

@@ -150,7 +150,12 @@ async fn follow(client: &Client, id: &str) -> Result<u8, Error> {
 
 /// Uploads the files, and returns the body of `POST /applications`.
 async fn application(client: &Client, args: &RunArgs) -> Result<Value, Error> {
-    let mut conf = settings(client, args)?;
+    let mut conf = args.settings.resolve(client, &args.conf)?;
+    conf.extend(
+        args.name
+            .clone()
+            .map(|name| ("spark.app.name".to_owned(), name)),
+    );
     let env = variables(&args.env)?;
     let mut lists = Vec::new();
     for (field, key, given) in [
@@ -217,39 +222,6 @@ pub(super) fn variables(given: &[String]) -> Result<BTreeMap<&str, String>, Erro
         },
     });
     pairs.collect()
-}
-
-/// The file's settings, then `--conf`, then the options.
-fn settings(client: &Client, args: &RunArgs) -> Result<BTreeMap<String, String>, Error> {
-    let mut conf = match &args.properties_file {
-        None => BTreeMap::new(),
-        Some(path) => super::properties_file::read(client, path)?,
-    };
-    conf.extend(args.conf.iter().cloned());
-    let given = &args.settings;
-    let number = |count: Option<u32>| count.map(|count| count.to_string());
-    for (key, value) in [
-        ("jars.packages", given.packages.clone()),
-        ("jars.excludes", given.exclude_packages.clone()),
-        ("jars.repositories", given.repositories.clone()),
-        ("app.name", given.name.clone()),
-        ("master", given.master.clone()),
-        ("submit.deployMode", given.deploy_mode.clone()),
-        ("driver.memory", given.driver_memory.clone()),
-        ("driver.cores", number(given.driver_cores)),
-        ("driver.extraJavaOptions", given.driver_java_options.clone()),
-        ("driver.extraClassPath", given.driver_class_path.clone()),
-        ("driver.extraLibraryPath", given.driver_library_path.clone()),
-        ("executor.memory", given.executor_memory.clone()),
-        ("executor.cores", number(given.executor_cores)),
-        ("executor.instances", number(given.num_executors)),
-        ("cores.max", number(given.total_executor_cores)),
-        ("yarn.queue", given.queue.clone()),
-        ("proxy.user", given.proxy_user.clone()),
-    ] {
-        conf.extend(value.map(|value| (format!("spark.{key}"), value)));
-    }
-    Ok(conf)
 }
 
 /// The files that match a path with one `*` in its last part, which no shell expands inside a list.
