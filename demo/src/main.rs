@@ -101,7 +101,7 @@ async fn set_up(options: &Options) -> Result<(Cluster, Work)> {
         .then(python::spark_python)
         .transpose()?;
     let mut cluster = ClusterOptions::new(&program, 3);
-    jvm::SHORT_RUN.clone_into(&mut cluster.extra);
+    cluster.extra = format!("doyen.defaults = \"0.6\"\n{}", jvm::SHORT_RUN);
     let mut jar = Vec::new();
     if let Some(python) = &python {
         cluster.use_spark(python)?;

@@ -1,5 +1,6 @@
 //! Restart policies, leases and forced deletion, with real processes. Spark's are in `jvm::restart`.
 
+mod defaults;
 mod drain;
 mod outage;
 mod silence;

@@ -22,6 +22,7 @@ pub(super) const TABLE: &str = "application/vnd.livy.table.v1+json";
 pub(super) const QUICK: &str = "spark.context-settings {\n  context-init-timeout = 120s\n  \
                      spark.sql.shuffle.partitions = 2\n  \
                      spark.driver.extraJavaOptions = \"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC\"\n}\n";
+const NEW_DEFAULTS: &str = "doyen.defaults = 0.6\n";
 
 async fn post(api: &Api, path: &str, body: &Value, status: u16) -> Value {
     let call = Call::post(path, body.to_string());
@@ -242,7 +243,7 @@ async fn files_order_and_interpreter_death() {
 #[needs(Heavy, Spark, Notebook, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn notebook_survives_killed_servers() {
-    let mut cluster = cluster_with(3, QUICK).await;
+    let mut cluster = cluster_with(3, &format!("{QUICK}{NEW_DEFAULTS}")).await;
     let user = User::new(&[]);
     let address = (Ipv4Addr::LOCALHOST, ports::free(1).unwrap()[0]).into();
     let servers: Vec<_> = (0..3).map(|i| cluster.server(i).http_address()).collect();
@@ -301,7 +302,7 @@ const PROJECT: [(&str, &str); 4] = [
 #[needs(Heavy, Spark, Dbt)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dbt_builds_a_project() {
-    let cluster = cluster_with(1, QUICK).await;
+    let cluster = cluster_with(1, &format!("{QUICK}{NEW_DEFAULTS}")).await;
     let user = User::new(&[]);
     for folder in ["seeds", "models"] {
         fs::create_dir(user.path(folder)).unwrap();

@@ -4,6 +4,7 @@ new_site() {
   cd "$(mktemp -d "$LAB/XXX")"
   unset DOYEN_TOKEN
   cat >site.conf <<END
+doyen.defaults = "0.6"
 doyen.data-dir = data
 doyen.engine = process
 doyen.stop-drivers = true

@@ -20,6 +20,7 @@ use std::path::Path;
 use std::process::Command;
 
 const CHART: &str = "docs/deploy/helm/doyen";
+const NEW_DEFAULTS: &str = "doyen.defaults = \"0.6\"\n";
 const INGRESS: &str = "jobs.example.org";
 /// The minimal values with which the chart installs.
 const REQUIRED: &str = "image.repository=doyen,postgres.url=postgres://doyen@db/doyen,\
@@ -126,6 +127,19 @@ fn default_driver_access_is_omitted() {
     for values in ["replicaCount=3", "driverAccess=direct", "driverAccess=null"] {
         assert!(!render(values).contains("driver-access"), "{values}");
     }
+}
+
+/// Argo CD renders every upgrade with `helm template`.
+#[needs(Helm)]
+#[test]
+fn template_selects_no_defaults_by_itself() {
+    let home = tempfile::tempdir().unwrap();
+    let render = |values| output(&mut template(home.path(), values));
+    for values in ["replicaCount=3", "defaults=null", "defaults=0.5"] {
+        assert!(!render(values).contains("doyen.defaults"), "{values}");
+    }
+    let new = render("defaults=0.6");
+    assert!(new.contains(NEW_DEFAULTS) && new.contains("doyen.spark-ui.port = 0\n"));
 }
 
 #[needs(Helm)]
@@ -325,6 +339,13 @@ async fn object(kubernetes: &Kubernetes, group: &str, kind: &str) -> Value {
     kubernetes.call(Method::GET, &path, None).await.unwrap()
 }
 
+/// The first line of the release's configuration.
+async fn defaults(kubernetes: &Kubernetes) -> String {
+    let files = object(kubernetes, "api/v1", "configmaps").await;
+    let config = files["data"]["doyen.conf"].as_str().unwrap();
+    config.split_inclusive('\n').take(1).collect()
+}
+
 /// Creates a pod as the StatefulSet's controller would, under the strictest pod security level.
 async fn assert_pod_is_admitted(kubernetes: &Kubernetes, set: &Value) {
     let labels =
@@ -361,6 +382,8 @@ async fn installs_and_runs_a_cluster() {
     assert_pod_is_admitted(&kubernetes, &set).await;
     let config = object(&kubernetes, "api/v1", "configmaps").await;
 
+    assert!(defaults(&kubernetes).await.starts_with(NEW_DEFAULTS));
+
     let changes = "rbac.create=true,replicaCount=5,binaryStore=volume,volume.claimName=shared";
     release(&[
         "upgrade",
@@ -379,6 +402,18 @@ async fn installs_and_runs_a_cluster() {
         "rolebindings",
     )
     .await;
+    assert!(defaults(&kubernetes).await.starts_with(NEW_DEFAULTS));
+    // A release without the key, as those of older charts are.
+    for more in [",defaults=0.5", ""] {
+        release(&[
+            "upgrade",
+            "doyen",
+            CHART,
+            "--set",
+            &format!("{values}{more}"),
+        ]);
+        assert!(!defaults(&kubernetes).await.contains("doyen.defaults"));
+    }
     release(&["uninstall", "doyen"]);
     drop(kubernetes);
     assert_servers_run(&set, config["data"]["doyen.conf"].as_str().unwrap()).await;

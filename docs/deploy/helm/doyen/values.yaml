@@ -2,6 +2,10 @@
 # to yours by name. You must set the store, and a login or auth.allowAnonymous.
 # Without drivers.namespace, job authors can read those Secrets.
 
+# The release of Doyen whose defaults apply, as "0.6". Unset, `helm install` takes the newest, an
+# upgrade keeps what the release has, and `helm template` takes those of 0.5.
+defaults: ""
+
 # Servers. Each is a seed node, so a change restarts all of them, one at a time.
 replicaCount: 3
 
@@ -49,8 +53,7 @@ volume:
 auth:
   # Holds the file that `doyen token create` writes.
   tokenSecret: { name: "", key: tokens }
-  # Bearer tokens of an OpenID Connect issuer. In extraConfig, grant permissions, and set
-  # doyen.access.role-names-grant = off.
+  # Bearer tokens of an OpenID Connect issuer. Grant permissions in extraConfig.
   oidc: { issuer: "", audience: "" }
   # Install without either. Unless extraConfig sets up a login, every pod can then run code here.
   allowAnonymous: false

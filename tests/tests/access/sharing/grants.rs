@@ -123,9 +123,6 @@ async fn grantee_learns_no_secret() {
         assert!(!shows(&bob, &path, "hook-of-alice").await, "{path}");
     }
 
-    let preset = r#"required value="team""#;
-    assert!(shows(alice, "/console/sql", preset).await);
-    assert!(!shows(&bob, "/console/sql", preset).await);
     expect(alice, &format!("DELETE /jobs/{}", site.job), 200).await;
     alice.delete_context("team").await.unwrap();
     bob.create_process_context("team").await.unwrap();

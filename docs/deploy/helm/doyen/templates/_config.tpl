@@ -1,3 +1,18 @@
+{{/*
+The value of doyen.defaults, or nothing for those of 0.5. An upgrade keeps that of the release.
+`helm template` calls every rendering an installation, but its lookups find nothing, not even a list.
+*/}}
+{{- define "doyen.defaults" -}}
+{{- if .Values.defaults -}}
+{{- if ne (toString .Values.defaults) "0.5" }}{{ .Values.defaults }}{{ end -}}
+{{- else if .Release.IsUpgrade -}}
+{{- $file := lookup "v1" "ConfigMap" .Release.Namespace (include "doyen.name" .) | dig "data" "doyen.conf" "" -}}
+{{- regexFind "^doyen.defaults = \"[0-9.]+" $file | trimPrefix "doyen.defaults = \"" -}}
+{{- else if lookup "v1" "ConfigMap" .Release.Namespace "" -}}
+0.6
+{{- end -}}
+{{- end }}
+
 {{/* The servers' configuration. Values are written as JSON, which is valid HOCON. */}}
 {{- define "doyen.config" -}}
 {{- $values := .Values -}}
@@ -9,12 +24,18 @@
 {{- range $index := until (int $values.replicaCount) -}}
 {{- $seeds = append $seeds (printf "%s-%d%s:2552" $name $index $domain) -}}
 {{- end -}}
+{{- $defaults := include "doyen.defaults" . -}}
+{{- with $defaults -}}
+doyen.defaults = {{ toJson . }}
+{{ end -}}
 akka.remote.netty.tcp { hostname = ${POD_NAME}{{ toJson $domain }}, port = 2552 }
 spark.jobserver.ha.masters = {{ toJson $seeds }}
 spark.jobserver.bind-address = "0.0.0.0"
 spark.jobserver.port = 8090
 {{- if ($values.sparkUi).enabled }}
 doyen.spark-ui.port = 8095
+{{- else if $defaults }}
+doyen.spark-ui.port = 0
 {{- end }}
 {{- if $values.connect.enabled }}
 doyen.connect.port = 15002
