@@ -67,6 +67,19 @@ impl Client {
         })
     }
 
+    /// A client of one server that does not retry, and takes no login from the environment.
+    pub(crate) fn anonymous(server: &str) -> Result<Self, Error> {
+        let servers = vec![Url::parse(server).map_err(|error| Error::Usage(error.to_string()))?];
+        Ok(Self {
+            http: ConnectionArgs::default().http_client(&servers)?,
+            servers,
+            current: Cell::new(0),
+            authorization: None,
+            retry_for: Duration::ZERO,
+            progress: Progress::default(),
+        })
+    }
+
     /// A client for a request that runs beside this one's, and fails over by itself.
     pub(crate) fn sibling(&self) -> Self {
         Self {

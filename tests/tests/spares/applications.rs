@@ -15,6 +15,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 use tempfile::TempDir;
 
 const WARM: &str = "doyen: started in a warm JVM of pool p";
@@ -136,6 +137,32 @@ async fn runs_and_batches_start_warm() {
         metrics.contains(r#"{pool="p",outcome="taken"} 3"#),
         "{metrics}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_run_waits_for_a_jvm_that_is_almost_warm() {
+    let site = MockedPool::first_of(1, 1, "doyen.spares.p.wait = on\n").await;
+    let slow = site.spark.path().join("slow");
+    fs::write(&slow, "").unwrap();
+    site.run(SHOW, "", 0, WARM).await;
+    // Runs start cold until the next warm-up is half done.
+    let has_waited = || site.cluster.logs(1_000).contains("waits for a spare");
+    let waiting = wait::until("a run waits", SOON, async || {
+        let mut run = site.begin(SHOW, "");
+        while run.ended().unwrap().is_none() {
+            if has_waited() {
+                return Ok(run);
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Err(run.stderr())
+    });
+    let mut waiting = waiting.await.unwrap();
+    let none_ready = format!("{COLD}pool p had none ready");
+    site.run(SHOW, "", 0, &none_ready).await;
+    fs::remove_file(slow).unwrap();
+    assert!(waiting.wait(SOON).await.unwrap().success());
+    assert!(waiting.stderr().contains(WARM), "{}", waiting.stderr());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

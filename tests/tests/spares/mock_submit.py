@@ -12,6 +12,7 @@ import runpy
 import shlex
 import socket
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,8 @@ def await_run(address: str) -> list[str]:
         print(json.dumps({"event": event, "reason": "the mock refuses"}), file=channel, flush=True)
 
     print(secret, file=channel, flush=True)
+    while (HOME / "slow").exists():
+        time.sleep(0.02)
     send("unfit" if (HOME / "unfit").exists() else "ready")
     (HOME / "pid").write_text(str(os.getpid()))
     run = json.loads(channel.readline())

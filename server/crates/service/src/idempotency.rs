@@ -58,6 +58,13 @@ pub(super) async fn unless_known<T: Default>(
     }
 }
 
+/// Whether an earlier request has used this key.
+pub(super) async fn is_known(service: &Service, key: &RequestKey) -> Result<bool, Error> {
+    let place = service.layout()?.idempotency(&key.digest);
+    let snapshot = service.read(Query::keys([place.clone()])).await?;
+    Ok(snapshot.records.contains_key(&place))
+}
+
 /// SHA-256 of the parts, separated by a zero byte, as hexadecimal digits.
 fn digest(parts: &[&[u8]]) -> String {
     let mut hasher = Sha256::new();

@@ -12,7 +12,7 @@ pub(crate) const POOLS: &str = "doyen.spares";
 const PROXY_USERS: &str = "access-control.shiro.use-as-proxy-user";
 /// In place of `size`, it makes a pool one for applications.
 pub(crate) const APPLICATIONS: &str = "applications";
-const FIELDS: [&str; 4] = ["size", APPLICATIONS, "max-age", "settings"];
+const FIELDS: [&str; 5] = ["size", APPLICATIONS, "max-age", "settings", "wait"];
 const NAME_CHARS_MAX: usize = 32;
 const SIZE_MAX: u32 = 100;
 /// Younger spares would spend their time starting.
@@ -24,7 +24,8 @@ pub(super) const KEYS: &[KeyDoc] = &[key(
     Kind::Object,
     "{}",
     "Pools of warm spares by name, each with `size` (for contexts) or `applications` (for \
-     applications and batches), `settings` and `max-age` (1h).",
+     applications and batches), `settings`, `max-age` (1h) and `wait` (off), with which \
+     `doyen run` waits for a JVM that is almost warm.",
 )];
 
 /// What takes the spares of a pool.
@@ -43,6 +44,8 @@ pub struct PoolSettings {
     pub kind: PoolKind,
     pub size: u32,
     pub max_age: Duration,
+    /// Whether an application waits for a spare that is almost warm.
+    pub is_awaited: bool,
     /// Context settings, over `spark.context-settings`.
     pub template: Value,
 }
@@ -91,8 +94,8 @@ fn pool(name: &str, fields: &Value) -> anyhow::Result<Option<PoolSettings>> {
         .find(|field| !FIELDS.contains(&field.as_str()))
     {
         bail!(
-            "`{}` is unknown: a pool has size or applications, max-age, and context settings \
-             in the block settings",
+            "`{}` is unknown: a pool has size or applications, max-age, wait, and context \
+             settings in the block settings",
             cut(field, 100)
         );
     }
@@ -110,7 +113,13 @@ fn pool(name: &str, fields: &Value) -> anyhow::Result<Option<PoolSettings>> {
     let size = size.filter(|size| *size <= SIZE_MAX);
     let max_age = text("max-age").map_or(Some(MAX_AGE_DEFAULT), |age| duration(&age));
     let max_age = max_age.filter(|age| *age >= MAX_AGE_MIN);
+    let is_awaited = text("wait").map_or(Some(false), |it| doyen_core::config::switch(&it));
+    let is_awaited = is_awaited.context("set wait to on or off")?;
+    if is_awaited && kind == PoolKind::Contexts {
+        bail!("only a pool with {APPLICATIONS} can have wait");
+    }
     Ok(Some(PoolSettings {
+        is_awaited,
         name: name.to_owned(),
         kind,
         size: size

@@ -14,6 +14,7 @@ pub mod settings;
 pub mod silence;
 pub mod spares;
 pub(super) mod warehouses;
+pub(crate) mod warm_ups;
 
 pub(super) use names::OwnerCache;
 pub use names::explain_missing;

@@ -2,6 +2,7 @@
 
 use super::settings::fit::Template;
 use super::settings::{self, Layer};
+use super::warm_ups;
 use crate::{Error, Service};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
@@ -77,6 +78,8 @@ pub struct SpareStatus {
     pub id: String,
     pub name: String,
     pub state: SpareState,
+    /// Whether its start waits for the compilation of the JVM part.
+    pub(super) is_compiling: bool,
     pub started: Stamp,
     pub server: Option<String>,
     pub application_id: Option<String>,
@@ -105,7 +108,7 @@ pub(crate) fn start(service: &Arc<Service>) {
     service.extras.tasks.spawn("doyen.spares", async move {
         let has_pools = settings.wait_for(|pools| !pools.is_empty()).await.is_ok();
         if has_pools && let Some(service) = weak.upgrade() {
-            keep(service).await;
+            tokio::join!(keep(Arc::clone(&service)), warm_ups::follow(&service));
         }
     });
 }
@@ -247,6 +250,7 @@ fn status_of(spare: &ContextRecord, status: Option<LifeRecord>) -> SpareStatus {
         id: spare.id.to_string(),
         name: spare.name.clone(),
         state,
+        is_compiling: status.as_ref().is_some_and(LifeRecord::is_compiling),
         started: spare.started,
         server: spare.server().map(str::to_owned),
         application_id: status.and_then(|status| match status.phase {

@@ -8,6 +8,8 @@ use super::supervision;
 use crate::binaries::Absence;
 use crate::contexts::names;
 use crate::contexts::settings::{self, Layer};
+use crate::contexts::warm_ups;
+use crate::limits::deadline;
 use crate::upload::ExpectedUpload;
 use crate::{
     Error, Service, binaries, class_path, idempotency, payload, private_uploads, quotas, upload,
@@ -232,9 +234,11 @@ pub async fn submit(
     timeout: Option<Duration>,
 ) -> Result<Receipt, Error> {
     service.check_ready()?;
+    let mut waited = Duration::ZERO;
     let (context_name, pin, adhoc) = match &application.place {
         Place::Shared { name, pin } => (name.clone(), pin.clone(), None),
         Place::Own { prefix, settings } => {
+            waited = Box::pin(warm_ups::wait(service, settings, key.as_ref())).await;
             let label = JobKind::decode(&application.main_class).context_suffix();
             let (name, adhoc) = submit::adhoc(service, prefix, label, settings.clone());
             (name, None, Some(adhoc))
@@ -255,7 +259,7 @@ pub async fn submit(
         key,
         callback: None,
     };
-    submit::send(service, job).await
+    deadline::after_further_wait(waited, submit::send(service, job)).await
 }
 
 /// Stores one file for an application, and returns what names it in a [`Source::Named`]. It is the

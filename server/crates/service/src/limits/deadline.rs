@@ -17,6 +17,12 @@ pub fn after_wait<F: Future>(
     WAITED.scope(waited, handler)
 }
 
+/// Runs the rest of a handler that has itself waited so long.
+pub(crate) async fn after_further_wait<F: Future>(waited: Duration, rest: F) -> F::Output {
+    let before = WAITED.try_with(|before| *before).unwrap_or_default();
+    after_wait(before.saturating_add(waited), rest).await
+}
+
 /// What that wait has left of a timeout. Outside a handler, all of it.
 pub(crate) fn left_of(timeout: Duration) -> Duration {
     let waited = WAITED.try_with(|waited| *waited).ok();
