@@ -206,6 +206,25 @@ async fn configuration_variables_stay_hidden() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stop_drivers_finds_those_of_a_killed_server() {
+    let settings = "doyen.stop-drivers = true";
+    let mut cluster = Fixture::servers(2).settings(settings).start().await;
+    for name in ["first", "second"] {
+        cluster.api(0).create_process_context(name).await.unwrap();
+    }
+    assert_eq!(drivers(&cluster).len(), 2);
+    cluster.kill(1).await.unwrap();
+    cluster.start_server(1).unwrap();
+    cluster.wait_up(&[0, 1]).await.unwrap();
+    assert_eq!(drivers(&cluster).len(), 2);
+    // Each server has launched one, in the same data directory.
+    cluster.stop(1).await.unwrap();
+    assert_eq!(drivers(&cluster).len(), 1);
+    cluster.stop(0).await.unwrap();
+    assert_eq!(drivers(&cluster).len(), 0);
+}
+
 async fn cluster_with_one_slot() -> Fixture {
     let extra = "spark.jobserver.max-jobs-per-context = 1";
     let cluster = doyen_tests::fixtures::cluster_with(1, extra).await;

@@ -213,7 +213,7 @@ pub(super) async fn run(config: Configuration) -> Result<u8, Failure> {
     };
     let reason = serve_until(stopped, listener, https, router, &site).await?;
     if config.contexts.stops_drivers {
-        stop_own_drivers(&mut signals).await?;
+        stop_own_drivers(data_dir, &config, &mut signals).await?;
     }
     exit_code(reason)
 }
@@ -225,13 +225,19 @@ fn panicked(task: impl Display) -> Failure {
 }
 
 /// Runs after the server has left the cluster, so that no context restarts on this host (E15).
-async fn stop_own_drivers(signals: &mut Signals) -> Result<(), Failure> {
+async fn stop_own_drivers(
+    data_dir: PathBuf,
+    config: &Configuration,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
+    let address = config.cluster.member.address.clone();
+    let stop = move || stop_drivers(&data_dir, &address);
     tokio::select! {
         biased;
         () = async { while !signals.next().await {} } => Err(Failure::failed(
             "stopped by a second signal before its drivers had ended",
         )),
-        stopped = tokio::task::spawn_blocking(stop_drivers) => stopped.map_err(Failure::failed),
+        stopped = tokio::task::spawn_blocking(stop) => stopped.map_err(Failure::failed),
     }
 }
 
@@ -266,7 +272,9 @@ fn launcher(
     let local = local.map_err(Failure::failed)?;
     let target_policy = Reloadable::new(TargetPolicy::of_server(config));
     let job_environment = config.security.isolation.job_environment.clone();
+    let address = &config.cluster.member.address;
     let local = local
+        .with_stopping_server(config.contexts.stops_drivers.then_some(address))
         .with_isolation(target_policy.clone(), job_environment.clone())
         .with_overrides(overrides, variables)
         .with_issuer(issuer.clone());

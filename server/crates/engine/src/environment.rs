@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 /// Names the attempt that a process belongs to: `<context>/<incarnation>` (rule E3).
 pub const ATTEMPT: &str = "DOYEN_ATTEMPT";
+/// The cluster address of a server with `doyen.stop-drivers`. Only the drivers that it launches have it.
+pub(crate) const STOPS_WITH: &str = "DOYEN_STOPS_WITH";
 /// Names the child of the keeper that a process descends from.
 pub const CHILD: &str = "DOYEN_CHILD";
 /// The [`CHILD`] of what an application starts in cluster mode, where no keeper is its ancestor.

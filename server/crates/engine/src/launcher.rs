@@ -52,6 +52,8 @@ pub struct ServerLauncher {
     target_policy: Reloadable<TargetPolicy>,
     /// `doyen.job-environment`.
     job_environment: Vec<String>,
+    /// This server's address, if it has `doyen.stop-drivers`.
+    stops_with: Option<String>,
     checks: Checks,
 }
 
@@ -125,6 +127,7 @@ impl ServerLauncher {
             issuer: None,
             target_policy: Reloadable::default(),
             job_environment: Vec::new(),
+            stops_with: None,
             checks: Checks::new(),
         })
     }
@@ -155,6 +158,14 @@ impl ServerLauncher {
     pub fn with_isolation(mut self, policy: Reloadable<TargetPolicy>, names: Vec<String>) -> Self {
         self.target_policy = policy;
         self.job_environment = names;
+        self
+    }
+
+    /// Marks drivers, so that the server of this address finds them even after it was killed (E15).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stopping_server(mut self, server: Option<&Address>) -> Self {
+        self.stops_with = server.map(Address::to_string);
         self
     }
 
@@ -195,6 +206,11 @@ impl ServerLauncher {
             .env_clear()
             .envs(environment::named(&self.job_environment))
             .envs(environment::of_attempt(context, command.incarnation))
+            .envs(
+                self.stops_with
+                    .iter()
+                    .map(|it| (environment::STOPS_WITH, it)),
+            )
             .stdin(variables::give(&given)?)
             .stdout(log.try_clone()?)
             .stderr(log)

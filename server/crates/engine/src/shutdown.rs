@@ -3,15 +3,18 @@
 //! # Rules
 //!
 //! **E15** With `doyen.stop-drivers`, a server that has left the cluster or was downed terminates
-//! the drivers that it launched, and waits for their exit. After 10 s it terminates their keepers,
-//! and after 5 s more it exits anyway. Each driver records a failure, which a restart policy
-//! covers.
+//! the drivers that it launched, also before a restart with the same address and data directory,
+//! and waits for their exit. After 10 s it terminates their keepers, and after 5 s more it exits
+//! anyway. Each driver records a failure, which a restart policy covers.
 
-use super::attempt::{has_ended, open};
-use super::environment::ATTEMPT;
-use super::process_table::{all, variable_of};
+use super::attempt::{has_ended, kill_marked, open};
+use super::environment::{ATTEMPT, STOPS_WITH};
+use super::leftovers::standing;
+use super::process_table::{all, marked, variable_of};
+use doyen_core::identity::{Address, ContextId};
 use rustix::process::{Signal, pidfd_send_signal};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long jobs and engines get to end gracefully.
@@ -19,10 +22,62 @@ const GRACEFUL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The further time for the keeper's kill and the driver's last write.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Terminates the drivers that this process launched, and waits until they have recorded their end
-/// and exited. Blocks for up to 15 s.
-pub fn stop_drivers() {
-    let drivers = marked_children(&[std::process::id()]);
+/// Terminates the drivers that the server of this address has launched, and waits until they have
+/// recorded their end and exited. Blocks for up to 15 s.
+pub fn stop_drivers(data_dir: &Path, server: &Address) {
+    // A driver that was just launched holds no lock yet.
+    let mut drivers = marked_children(&[std::process::id()]);
+    let server = server.to_string();
+    let mut earlier = drivers_of(&standing(data_dir), |address| address == server);
+    earlier.retain(|(pid, _)| drivers.iter().all(|(child, _)| child != pid));
+    drivers.extend(earlier);
+    stop(drivers);
+}
+
+/// Stops the drivers of a data directory that has no server any more, and kills what is left of
+/// their attempts. Blocks for up to 20 s.
+pub fn stop_attempts(data_dir: &Path) {
+    let contexts = standing(data_dir);
+    if contexts.is_empty() {
+        return;
+    }
+    stop(drivers_of(&contexts, |_| true));
+    let is_wanted = |mark: &str| is_of(mark, &contexts);
+    let left = marked(is_wanted).into_iter();
+    let left: Vec<_> = left.filter_map(|pid| Some((pid, open(pid)?))).collect();
+    for (pid, _) in &left {
+        kill_marked(*pid, is_wanted);
+    }
+    outlasting(left, RECORD_TIMEOUT);
+}
+
+/// Terminates the process that `find` names, and kills it if it outlasts the timeout. `find` is asked
+/// again once the handle is open, so that a reused pid cannot redirect the signals.
+pub fn stop_process(find: impl Fn() -> Option<u32>, timeout: Duration) {
+    let found = find().and_then(|pid| Some((pid, open(pid)?)));
+    let found = Vec::from_iter(found.filter(|(pid, _)| find() == Some(*pid)));
+    terminate(&found);
+    for (_, handle) in outlasting(found, timeout) {
+        let _ = pidfd_send_signal(&handle, Signal::KILL);
+        has_ended(&handle, RECORD_TIMEOUT);
+    }
+}
+
+/// The drivers of these contexts that stop with a server whose address is wanted.
+fn drivers_of(contexts: &[ContextId], is_wanted: impl Fn(&str) -> bool) -> Vec<(u32, OwnedFd)> {
+    let processes = marked(|mark| is_of(mark, contexts)).into_iter();
+    processes
+        .filter_map(|pid| Some((pid, open(pid)?)))
+        .filter(|(pid, _)| variable_of(*pid, STOPS_WITH).is_some_and(|it| is_wanted(&it)))
+        .collect()
+}
+
+fn is_of(mark: &str, contexts: &[ContextId]) -> bool {
+    let context = mark.split('/').next();
+    contexts.iter().any(|it| Some(it.as_str()) == context)
+}
+
+fn stop(drivers: Vec<(u32, OwnedFd)>) {
     if drivers.is_empty() {
         return;
     }
