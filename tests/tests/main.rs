@@ -23,6 +23,7 @@ mod console;
 mod containers;
 mod data;
 mod deploy;
+mod dev;
 mod doctor;
 mod doors;
 mod driver_access;

@@ -58,6 +58,17 @@ impl Finding {
         Self::new(Verdict::Skip, check, evidence, remedy)
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.verdict == Verdict::Fail
+    }
+
+    /// The evidence and the remedy, on one line.
+    pub(crate) fn text(&self) -> String {
+        let evidence = self.evidence.trim_end_matches('.');
+        let remedy = self.remedy.as_ref().map(|it| format!(". Remedy: {it}"));
+        format!("{evidence}{}", remedy.unwrap_or_default()).replace('\n', " ")
+    }
+
     /// Compares this host's clock with another, which showed `theirs` at some moment since
     /// `sent_at`.
     pub(crate) fn clock(of: &str, theirs: SystemTime, sent_at: SystemTime) -> Self {
@@ -85,11 +96,6 @@ impl Display for Finding {
             Verdict::Fail => "FAIL",
             Verdict::Skip => "skip",
         };
-        let evidence = self.evidence.trim_end_matches('.').replace('\n', " ");
-        write!(f, "{verdict:<5} {:<12}  {evidence}", self.check)?;
-        match &self.remedy {
-            Some(remedy) => write!(f, ". Remedy: {}", remedy.replace('\n', " ")),
-            None => Ok(()),
-        }
+        write!(f, "{verdict:<5} {:<12}  {}", self.check, self.text())
     }
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 Examples:
-  doyen server                            start a single server
+  doyen dev                               start a server for yourself
   doyen run pi.py -- 100                  run a Spark application
   doyen contexts create etl               start a Spark context that stays
   doyen sql --context etl 'select 1'      run a query in it
@@ -158,6 +158,9 @@ pub(crate) enum Verb {
     /// Write a secured site: configurations, certificates and a token
     #[command(after_help = super::init::EXAMPLES)]
     Init(Box<super::init::InitArgs>),
+    /// Run a server for one person on this machine, until Ctrl-C
+    #[command(after_help = super::dev::EXAMPLES)]
+    Dev(super::dev::DevArgs),
     /// Run a job server
     #[command(after_help = SERVER_EXAMPLES)]
     Server(ServerArgs),

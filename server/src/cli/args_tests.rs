@@ -101,6 +101,7 @@ fn examples_fit_80_columns() {
     for text in [
         EXAMPLES,
         SERVER_EXAMPLES,
+        crate::cli::dev::EXAMPLES,
         CHECK_EXAMPLES,
         MEMBERS_EXAMPLES,
         LEAVE_EXAMPLES,

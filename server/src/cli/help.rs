@@ -11,7 +11,7 @@ const TEXT_COLUMN: usize = 21;
 /// Every command that is not hidden, in the order of the help and the man page.
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Run Spark", &["run", "sql", "submit", "contexts"]),
+    ("Run Spark", &["dev", "run", "sql", "submit", "contexts"]),
     ("Jobs", &["jobs", "logs", "wait", "kill", "rerun"]),
     ("Files", &["upload", "binaries", "versions", "data", "application-files"]),
     ("Access", &["share", "unshare", "grants", "hand-over", "quotas", "token", "offboard"]),
@@ -61,7 +61,7 @@ mod tests {
             .lines()
             .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         let mut listed: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
-        assert_eq!(listed[..2], ["run", "sql"]);
+        assert_eq!(listed[..2], ["dev", "run"]);
         let public = command.get_subcommands().filter(|verb| !verb.is_hide_set());
         let mut public: Vec<&str> = public.map(Command::get_name).collect();
         listed.sort_unstable();

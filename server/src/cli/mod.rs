@@ -6,6 +6,7 @@ mod client;
 mod cluster_verbs;
 mod config_verbs;
 mod data_file;
+mod dev;
 mod help;
 mod import;
 mod init;
@@ -62,6 +63,7 @@ pub fn main() -> ExitCode {
                 app::server_of,
             )
         }
+        Verb::Dev(args) => dev::run(&args, cli.log_format),
         Verb::Driver(args) => driver(args).unwrap_or_else(|error| {
             let message = format!("cannot read the variables passed by the server: {error}");
             fail(exit::FAILED, &message)

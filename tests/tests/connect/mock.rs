@@ -25,6 +25,17 @@ pub(super) fn options(folder: &Path, servers: usize) -> Builder {
 
 /// The same with another text of `spark-submit`.
 pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Builder {
+    install(folder, submit);
+    Fixture::servers(servers)
+        .env("SPARK_HOME", folder)
+        .env("JAVA_HOME", folder)
+        .settings(format!(
+            "spark.context-settings.doyen.jvm-dir = {folder:?}\n"
+        ))
+}
+
+/// Makes a folder look like Spark and Java.
+pub(crate) fn install(folder: &Path, submit: &str) {
     for (path, text) in [
         ("bin/spark-submit", submit),
         ("bin/java", "#!/bin/sh\ntouch built.jar\n"),
@@ -35,12 +46,6 @@ pub(crate) fn with_submit(folder: &Path, servers: usize, submit: &str) -> Builde
         fs::write(&file, text).unwrap();
         fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     }
-    Fixture::servers(servers)
-        .env("SPARK_HOME", folder)
-        .env("JAVA_HOME", folder)
-        .settings(format!(
-            "spark.context-settings.doyen.jvm-dir = {folder:?}\n"
-        ))
 }
 
 /// It echoes a request, unless its session is `endless`, `slow`, `half` or `reset`.

@@ -99,6 +99,16 @@ pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
     doctor.finish()
 }
 
+/// What is wrong with the Spark, Java and Python of a context with default settings.
+pub(crate) async fn flaws_of_spark(settings: &Settings) -> Vec<Finding> {
+    let (spark, python) =
+        tokio::join!(spark::spark(settings, true, false), spark::python(settings));
+    let mut findings = Vec::from_iter(spark.into_iter().chain(python));
+    findings
+        .retain(|it| it.verdict != Verdict::Ok && ["spark", "java", "python"].contains(&it.check));
+    findings
+}
+
 struct Doctor {
     timeout: u64,
     deadline: Instant,

@@ -29,6 +29,7 @@ const DOYEN_VERBS: &[&str] = &[
     "rerun",
     "data",
     "init",
+    "dev",
     "server",
     "driver",
     "store",

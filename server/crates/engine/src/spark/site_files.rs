@@ -52,6 +52,17 @@ impl SiteDefaults {
     }
 }
 
+/// Whether Spark's files configure Log4j, or have Java options that another default would replace.
+pub fn may_configure_logging(spark_home: &Path, environment: &Properties) -> bool {
+    let folder = folder(spark_home, environment);
+    let site = SiteDefaults::read(spark_home, environment).unwrap_or_default();
+    let mut files = ["log4j2.properties", "log4j2.xml"].iter();
+    files.any(|name| folder.join(name).exists())
+        || site
+            .properties
+            .contains_key("spark.driver.defaultJavaOptions")
+}
+
 /// What is wrong with the encoding of the two files.
 pub fn warnings(spark_home: &Path, environment: &Properties) -> Vec<String> {
     let folder = folder(spark_home, environment);

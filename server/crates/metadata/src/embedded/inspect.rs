@@ -2,6 +2,7 @@
 
 use super::folder::refuse_network_file_system;
 use super::link::hello;
+use super::process::ProcessMark;
 use super::{FORMAT, StoreError};
 use anyhow::{anyhow, bail};
 use std::fs::File;
@@ -39,6 +40,16 @@ pub async fn inspect(data_dir: &Path) -> anyhow::Result<String> {
         Ok(Err(why)) => Err(anyhow!("{place}: {why}")),
         Err(_) => Err(anyhow!("{place} sent nothing for {HANDSHAKE_TIMEOUT:?}")),
     }
+}
+
+/// The pid of the store process of a data directory, if one runs.
+#[must_use]
+pub fn serving_process(data_dir: &Path) -> Option<u32> {
+    let lock = data_dir.join("store/lock");
+    // The lock file of a copied directory names the process of the original.
+    File::open(&lock).ok()?.try_lock_shared().err()?;
+    let mark = ProcessMark::read(&lock).filter(ProcessMark::is_alive)?;
+    Some(mark.pid)
 }
 
 /// Reads the format from SQLite's file header: even a read-only connection would create files.

@@ -43,7 +43,7 @@ pub use database::FORMAT;
 #[doc(hidden)]
 pub use folder::refuse_network_file_system;
 #[doc(hidden)]
-pub use inspect::inspect;
+pub use inspect::{inspect, serving_process};
 pub use serve::{Ended, IDLE_EXIT, run_store, serve};
 
 use std::path::{Path, PathBuf};
