@@ -12,25 +12,23 @@ use std::path::Path;
 use xtask::demo::Engine;
 use xtask::venv::PYSPARK;
 
-/// The README has the same commands. Their paths are from the root of the repository.
+/// The README runs the same script. The paths are from the root of the repository.
 const EXAMPLE: &str = "\
 . target/try/env
-doyen server --set doyen.spares.warm.applications=1 --set doyen.stop-drivers=true --set doyen.data-dir=target/try 2> target/try/log &
+doyen dev --data-dir target/try/dev &
 doyen run server/drivers/examples/script/count_words.py -- to be or not to be
-doyen contexts create etl
-doyen run server/drivers/examples/script/count_words.py --context etl -- to be or not to be
-doyen sql --context etl 'select * from global_temp.counts where count > 1'
-doyen contexts delete etl && kill $!";
+kill $!";
 
 /// Prepares `target/try` with the compiled JVM part and a script that sets `PATH`, and prints an example.
 pub(super) fn use_the_program(doyen: &Path, engine: Engine) -> Result<()> {
     let folder = target().join("try");
+    let data = folder.join("dev");
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(&folder)?;
-    if engine == Engine::Spark && folder.join("jvm").symlink_metadata().is_err() {
-        symlink(jvm::folder(), folder.join("jvm"))?;
+        .create(&data)?;
+    if engine == Engine::Spark && data.join("jvm").symlink_metadata().is_err() {
+        symlink(jvm::folder(), data.join("jvm"))?;
     }
     let programs = quoted(doyen.parent().unwrap_or(doyen));
     let python = quoted(&PYSPARK.programs());
@@ -105,11 +103,14 @@ pub(super) fn use_the_servers(cluster: Cluster) {
 mod tests {
     use super::*;
 
+    const DATA_DIR: &str = " --data-dir target/try/dev";
+
     #[test]
     fn the_readme_has_the_same_example() {
         let readme = fs::read_to_string(root().join("README.md")).unwrap();
-        for line in EXAMPLE.lines() {
-            assert!(readme.contains(line), "README.md lacks `{line}`");
+        for line in EXAMPLE.lines().filter(|line| line.starts_with("doyen ")) {
+            let command = line.trim_end_matches(" &").replace(DATA_DIR, "");
+            assert!(readme.contains(&command), "README.md lacks `{command}`");
         }
     }
 }

@@ -1,17 +1,27 @@
 # What pages.py runs after the commands of a section, in the same shell.
 # `before PAGE` runs before the server of that page starts.
 
-## guide/start.md: Configure
-install -d -m 700 data
-ln -s "$JOB_API" data/jvm
-echo "$SHORT_RUN" >>doyen.conf
+## guide/start.md: Install
+DEV=~/.local/share/doyen/dev
+install -d -m 700 $DEV
+ln -s "$JOB_API" $DEV/jvm
+ln -s "$JOB_API" $DEV/../jvm
+printf '%s\n' 'doyen.defaults = "0.6"' "$SHORT_RUN" >doyen.conf
 apply_all
+# The reader's first terminal, with the settings of all pages.
+doyen() {
+  unset -f doyen
+  doyen "$@" --config doyen.conf >dev.out &
+  SERVER=$!
+  until [ -s dev.out ]; do kill -0 $SERVER; sleep 0.1; done
+  cat dev.out
+}
 
 ## before concepts.md
 # A run that takes a warm JVM makes the server warm up another, which costs more than a cold start.
 echo 'doyen.spares.warm.applications = 0' >>doyen.conf
-kill -HUP $SERVER
-until grep -q config-reloaded server.log; do sleep 0.1; done
+kill -HUP "$(cat $DEV/server.lock)"
+until grep -q config-reloaded $DEV/server.log; do sleep 0.1; done
 
 ## guide/schedule.md: Survive the scheduler's restart
 [ "$(doyen jobs | grep -c load-2026-01-31)" = 2 ]

@@ -17,7 +17,7 @@ line above: `<!-- file: NAME -->`, `<!-- cell -->` or `<!-- not run: REASON -->`
 In the part `operate`, each page with commands gets a new server from `server.sh`. A block with
 `<!-- applied -->` is added to that server's file, and the server restarts.
 
-The part `user` has one server, which the guide starts. Its blocks with `<!-- applied -->`, also
+The part `user` has one server, the guide's `doyen dev`. Its blocks with `<!-- applied -->`, also
 those of `sh`, take effect before that start, and one with `<!-- last -->` runs after all pages.
 """
 
@@ -38,7 +38,7 @@ OPERATIONS = """
     authentication permissions tls quotas spares contexts sizing upgrade troubleshooting
 """
 USE = """
-    guide/start guide/script concepts jobs/applications jobs/dependencies guide/schedule
+    guide/start concepts jobs/applications jobs/dependencies guide/schedule
     jobs/supervision jobs/shared-applications jobs/sql jobs/tables notebooks connect jobs/observing
     clients jobs/classes livy operations/migration operations/spark-ui
 """
@@ -148,6 +148,7 @@ def script(part: str) -> str:
         if has_server:
             lines.append("stop_server")
     lines += [step.text for step in steps_of("last", *PARTS[part])]
+    lines.append("stop_server" if part == "user" else "")
     return "\n".join(lines)
 
 
