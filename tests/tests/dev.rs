@@ -54,6 +54,7 @@ impl User {
         let path = env::join_paths(first.chain(env::split_paths(&inherited))).unwrap();
         command.env_clear().env("PATH", path);
         command.env("HOME", self.home.path());
+        command.env("VIRTUAL_ENV", find_doyen().parent().unwrap());
         command.current_dir(self.home.path());
     }
 
@@ -129,7 +130,12 @@ fn readme(verb: &str, user: &User) -> (Vec<String>, String) {
     let (command, output) = block.split_once('\n').unwrap();
     (
         command.split(' ').skip(2).map(str::to_owned).collect(),
-        output.replace("/home/ann", user.home.path().to_str().unwrap()),
+        output
+            .replace(
+                "/home/ann/doyen-venv/bin/doyen",
+                find_doyen().to_str().unwrap(),
+            )
+            .replace("/home/ann", user.home.path().to_str().unwrap()),
     )
 }
 
@@ -166,17 +172,18 @@ async fn the_printed_commands_run_a_script() {
     let dev = user.start(user.dev("")).await;
     let greeting = dev.stdout();
     let (_, shown) = readme("dev", &user);
-    let export = format!("  export DOYEN_URL={}\n  doyen run", user.url());
+    let export = format!("terminal:\n  export DOYEN_URL={}\n", user.url());
     let shown = shown.replace("http://127.0.0.1:8090", &user.url());
     let (_, connect) = greeting.split_once("sc://").unwrap();
     let (connect, _) = connect.split_once('/').unwrap();
     let shown = shown.replace("127.0.0.1:15002", connect);
-    assert_eq!(greeting, shown.replace("  doyen run", &export));
+    assert_eq!(greeting, shown.replace("terminal:\n", &export));
 
     user.until_warm().await;
     let (_, commands) = greeting.split_once("terminal:\n").unwrap();
     let mut shell = user.with_mock(Command::new("sh"));
     let run = shell
+        .env("PATH", "/usr/bin:/bin")
         .arg("-c")
         .arg(commands.replace("SCRIPT", "hello"))
         .run();

@@ -144,7 +144,7 @@ def server(user: User, doyen: str | Path) -> Iterator[str]:
         process = user.start(doyen, "dev", "--port", str(port), stdout=file, stderr=file)
     try:
         deadline = time.monotonic() + TIMEOUT
-        while not is_ready(url) or "doyen run" not in log.read_text():
+        while not is_ready(url) or " run SCRIPT" not in log.read_text():
             assert process.poll() is None and time.monotonic() < deadline, "no server"
             time.sleep(0.1)
         yield log.read_text()

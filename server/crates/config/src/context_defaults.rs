@@ -6,7 +6,8 @@ use super::versioned_defaults::{self, DefaultsVersion};
 use doyen_core::records::server_state::{DEFAULTED, ServerState};
 use serde_json::{Map, Value, json};
 
-pub(super) const PYTHON: &str = "spark.context-settings.python.executable";
+/// The key that names the Python of jobs.
+pub const PYTHON: &str = "spark.context-settings.python.executable";
 const NAMED_OBJECT_TIMEOUT: &str = "spark.jobserver.named-object-creation-timeout";
 const SUPERVISE: &str = "spark.driver.supervise";
 /// Settings whose built-in default must not override what Spark's own files say.

@@ -56,6 +56,7 @@ pub mod settings;
 pub use args::ConfigArgs;
 pub use checks::is_loopback;
 pub use configuration::{Configuration, Scope};
+pub use context_defaults::PYTHON as PYTHON_KEY;
 pub use document::parse_file;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use fuzzing::access_settings;

@@ -10,7 +10,8 @@
 use super::attempt::{has_ended, kill_marked, open};
 use super::environment::{ATTEMPT, STOPS_WITH};
 use super::leftovers::standing;
-use super::process_table::{all, marked, variable_of};
+use super::process_table::{all, marked, session_of, variable_of};
+use super::spark::compiler;
 use doyen_core::identity::{Address, ContextId};
 use rustix::process::{Signal, pidfd_send_signal};
 use std::os::fd::OwnedFd;
@@ -49,6 +50,29 @@ pub fn stop_attempts(data_dir: &Path) {
         kill_marked(*pid, is_wanted);
     }
     outlasting(left, RECORD_TIMEOUT);
+}
+
+/// Stops the compilers of the JVM part that work in this folder, which outlive whoever started them (E16).
+pub fn stop_compilers(folder: &Path) {
+    let is_compiler = |pid: u32| compiler::works_in(pid, folder);
+    let found = all().into_keys().filter(|pid| is_compiler(*pid));
+    let found = found.filter_map(|pid| Some((pid, open(pid)?)));
+    let found: Vec<_> = found.filter(|(pid, _)| is_compiler(*pid)).collect();
+    // The session's leader is the shell that cleans up after the compiler.
+    for (pid, handle) in &found {
+        if session_of(*pid) != Some(*pid) {
+            let _ = pidfd_send_signal(handle, Signal::KILL);
+        }
+    }
+    outlasting(found, RECORD_TIMEOUT);
+}
+
+/// # Errors
+/// The kernel has no handles of processes, without which nothing here finds any.
+pub fn require_process_handles() -> Result<(), &'static str> {
+    let missing =
+        "this kernel has no pidfd_open, with which Doyen stops processes: use Linux 5.3 or later";
+    open(std::process::id()).map(drop).ok_or(missing)
 }
 
 /// Terminates the process that `find` names, and kills it if it outlasts the timeout. `find` is asked

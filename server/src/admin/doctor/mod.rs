@@ -124,6 +124,9 @@ impl Doctor {
         const MOUNT: &str = "check the mounts of the configured folders, and `dmesg`";
         const PROGRAM: &str = "run `java -version` and the configured Python by hand";
         self.add(Vec::from_iter(isolation::check(&configuration)));
+        if let Err(missing) = doyen_engine::shutdown::require_process_handles() {
+            self.add(vec![Finding::warning("kernel", missing, "upgrade Linux")]);
+        }
         let settings = &Arc::new(configuration.settings());
         let uses_tls = configuration.security.tls.https.is_some();
         let pools = configuration.contexts.spares.clone();

@@ -2,6 +2,7 @@
 
 use crate::admin::finding::{Finding, Verdict};
 use anyhow::anyhow;
+use doyen_config::PYTHON_KEY;
 use doyen_config::Settings;
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_engine::environment;
@@ -13,7 +14,6 @@ use std::path::Path;
 use std::process::Stdio;
 use tokio::process::Command;
 
-const PYTHON_KEY: &str = "spark.context-settings.python.executable";
 const PYTHON_VERSION: &str = "import sys\n\
                               print('Python', sys.version.split()[0])\n\
                               sys.exit(sys.version_info < (3, 8))";

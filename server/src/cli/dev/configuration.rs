@@ -104,7 +104,8 @@ pub(super) fn write_logging(folder: &DevFolder, spark: &Installation) -> Result<
     // Spark splits the options at spaces, and a URL has none.
     let url = url::Url::from_file_path(&logging)
         .map_err(|()| Failure::failed("--data-dir is no absolute path"))?;
-    let option = Value::from(format!("\"-Dlog4j2.configurationFile={url}\""));
+    // Log4j prefers the spelling `log4j2.`, so with this one a run's own file wins in both.
+    let option = Value::from(format!("\"-Dlog4j.configurationFile={url}\""));
     let file = folder.configuration();
     let text = fs::read_to_string(&file).map_err(folder::unwritable(&file))?;
     // Before the user's settings, which may replace it.

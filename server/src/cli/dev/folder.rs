@@ -8,7 +8,7 @@
 use super::ports::Ports;
 use doyen_config::{Configuration, Input, Scope};
 use doyen_engine::leftovers::standing;
-use doyen_engine::shutdown::{stop_attempts, stop_process};
+use doyen_engine::shutdown::{stop_attempts, stop_compilers, stop_process};
 use doyen_metadata::embedded::serving_process;
 use doyen_support::exit::Failure;
 use std::collections::BTreeMap;
@@ -106,10 +106,11 @@ impl DevFolder {
         self.server().is_some() || !standing(&self.path).is_empty()
     }
 
-    /// Blocks until the server, the drivers and the store have exited.
+    /// Blocks until the server, the drivers, the compiler and the store have exited.
     pub(super) fn stop_processes(&self) {
         stop_process(|| self.server(), SERVER_TIMEOUT);
         stop_attempts(&self.path);
+        stop_compilers(&self.path.join("jvm"));
         stop_process(|| serving_process(&self.path), STORE_TIMEOUT);
     }
 

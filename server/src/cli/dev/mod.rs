@@ -13,11 +13,11 @@ use super::logging::LogFormat;
 use crate::admin::doctor;
 use clap::Args;
 use doyen_config::{ConfigArgs, Configuration};
-use doyen_engine::environment;
 use doyen_engine::request_settings::RequestSettings;
 use doyen_engine::spark::{Installation, default_python};
+use doyen_engine::{environment, shutdown};
 use doyen_support::exit::{self, Failure};
-use doyen_support::text;
+use doyen_support::{own_program, text};
 use folder::DevFolder;
 use log::ServerLog;
 use ports::Ports;
@@ -70,7 +70,8 @@ pub(super) fn run(args: &DevArgs, log_format: LogFormat) -> ExitCode {
 }
 
 async fn serve(args: &DevArgs, log_format: LogFormat) -> Result<(), Failure> {
-    let program = std::env::current_exe().map_err(Failure::failed)?;
+    let program = own_program::path().map_err(Failure::failed)?;
+    shutdown::require_process_handles().map_err(Failure::failed)?;
     let folder = DevFolder::lock(args.data_dir.as_deref())?;
     if folder.has_processes() {
         text::error("doyen: stopping what an earlier `doyen dev` has left running");
@@ -131,17 +132,12 @@ async fn check_spark(config: &Configuration) -> Result<Installation, Failure> {
 }
 
 fn server_command(program: &Path, folder: &DevFolder, config: &Configuration) -> Command {
-    let mut command = Command::new(program);
+    let mut command = Command::from(own_program::command(program));
     command
         .args(["server", "--config"])
         .arg(folder.configuration());
     for assignment in &config.source.overrides {
         command.args(["--set", assignment]);
-    }
-    // Otherwise Spark warns in each run if this host's name has a loopback address.
-    let is_local = config.contexts.spark_master.starts_with("local");
-    if is_local && std::env::var_os("SPARK_LOCAL_IP").is_none() {
-        command.env("SPARK_LOCAL_IP", "127.0.0.1");
     }
     command.env_remove("DOYEN_STOP_DRIVERS");
     command.stdout(Stdio::null()).process_group(0);

@@ -6,6 +6,7 @@ use crate::client::http::Client;
 use crate::client::message::Request;
 use doyen_config::Configuration;
 use doyen_engine::spark::Installation;
+use doyen_jobs::description::shell_word;
 use doyen_support::exit::Failure;
 use doyen_support::health::Cause;
 use doyen_support::text;
@@ -122,17 +123,17 @@ pub(super) fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
 
-/// How a shell calls this program: by its name only if `PATH` leads to it.
+/// How another terminal calls this program: by its name only if `PATH` leads to it there too, where no
+/// Python environment is activated.
 fn command_of(program: &Path) -> String {
+    let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"].map(std::env::var_os);
+    let activated = activated.iter().flatten().filter(|it| !it.is_empty());
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut found =
-        std::env::split_paths(&path).filter_map(|it| it.join("doyen").canonicalize().ok());
-    if found.next().is_some_and(|found| found == program) {
-        return "doyen".to_owned();
-    }
-    let program = program.to_string_lossy();
-    match program.contains(|c: char| !c.is_alphanumeric() && !"/._-".contains(c)) {
-        true => format!("'{}'", program.replace('\'', r"'\''")),
-        false => program.into_owned(),
+    let found = std::env::split_paths(&path)
+        .filter(|folder| !activated.clone().any(|it| folder.starts_with(it)))
+        .find_map(|folder| folder.join("doyen").canonicalize().ok());
+    match found.is_some_and(|found| found == program) {
+        true => "doyen".to_owned(),
+        false => shell_word(&program.to_string_lossy()),
     }
 }

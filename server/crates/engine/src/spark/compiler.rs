@@ -144,6 +144,13 @@ pub(super) fn scratch_in(folder: &Path) -> io::Result<TempDir> {
     made.map_err(|e| named(&e, "cannot write into", folder))
 }
 
+/// Whether this process belongs to a compilation in this folder.
+pub(crate) fn works_in(pid: u32, folder: &Path) -> bool {
+    let current = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
+    let name = current.strip_prefix(folder).ok().and_then(Path::to_str);
+    name.is_some_and(|name| name.starts_with(SCRATCH_PREFIX))
+}
+
 /// Removes the scratch folders that a crash of the host has left.
 pub(super) fn remove_old_scratch(folder: &Path) {
     let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
@@ -185,6 +192,33 @@ mod tests {
         assert!(error.to_string().contains("status: 137"), "{error}");
         assert!(folder.join("a.log").exists() && !scratch.exists());
         assert_eq!(fs::read(folder.join(".lock")).unwrap(), b"..");
+    }
+
+    #[tokio::test]
+    async fn stop_ends_compiler() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path().canonicalize().unwrap();
+        let environment = crate::environment::allowed();
+        let compiler = Compiler {
+            lock: lock(&folder, Duration::ZERO).await.unwrap(),
+            scratch: scratch_in(&folder).unwrap(),
+            command: ["sh", "-c", ": >began; exec sleep 600"]
+                .map(OsString::from)
+                .into(),
+            environment: &environment,
+            timeout: Duration::from_secs(600),
+        };
+        let scratch = compiler.scratch.path().to_owned();
+        let stop = async {
+            while !scratch.join("began").exists() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            crate::shutdown::stop_compilers(&folder);
+        };
+        let jar = folder.join("a.jar");
+        let both = async { tokio::join!(compiler.run(&jar), stop).0 };
+        let ended = tokio::time::timeout(Duration::from_secs(60), both).await;
+        assert!(ended.unwrap().is_err() && !scratch.exists());
     }
 
     /// A running compiler keeps it until its timeout.

@@ -2,6 +2,7 @@
 
 use super::own_python::own_python;
 use crate::request_settings::RequestSettings;
+use doyen_config::PYTHON_KEY;
 use doyen_config::Settings as ServerSettings;
 use doyen_jobs::host_path::HostPath;
 use std::collections::BTreeMap;
@@ -11,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::process::Command;
 
-const PYTHON_KEY: &str = "spark.context-settings.python.executable";
 /// Prints the folder of PySpark without importing it, which takes half a second.
 const FIND_PYSPARK: &str = "import importlib.util as u, os\n\
                             s = u.find_spec('pyspark')\n\

@@ -12,7 +12,7 @@ mod application;
 mod application_files;
 pub mod class_archive;
 mod command;
-mod compiler;
+pub(crate) mod compiler;
 mod conf;
 mod connect;
 mod context_config;
