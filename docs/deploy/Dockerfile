@@ -37,10 +37,12 @@ ENV PATH=/opt/pyspark/bin:$PATH \
 
 FROM pyspark
 # The job API and the class data archive are made now, so that the first context of a new container need not.
+# The image's own configuration selects no defaults, since a new tag would change them for a running site.
 RUN --mount=from=build,source=/package,target=/package \
     groupadd --gid 10001 doyen \
  && useradd --uid 10001 --gid 10001 --home-dir /var/lib/doyen --shell /usr/sbin/nologin doyen \
  && /package/install.sh \
+ && sed -i 's/^doyen.defaults/#&/' /etc/doyen/1.conf \
  && doyen jvm install --connect --dir /usr/local/share/doyen/jvm \
  && install -d -o doyen -g doyen /var/lib/doyen-binaries
 

@@ -131,7 +131,7 @@ async fn packages_are_complete_and_upgrade() {
     assert_holds(&tar.join("share/doc/doyen/LICENSE"), &["Apache License"]);
     for (path, parts) in [
         ("DEBIAN/control", ["Package: doyen\n", " libc6 (>= "]),
-        ("DEBIAN/conffiles", ["/etc/doyen/1.conf\n", "needrestart"]),
+        ("DEBIAN/conffiles", ["/etc/", "needrestart"]),
         (
             "lib/systemd/system/doyen@.service",
             ["ExecStart=/usr/bin/doyen ", "KillMode=process"],

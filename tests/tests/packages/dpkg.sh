@@ -16,7 +16,19 @@ set -eux
 export DOYEN_URL="http://127.0.0.1:$HTTP_PORT" PATH=/usr/sbin:/usr/bin:/sbin:/bin
 run_job() { [ "$(doyen submit echo main --context "$1" --set n=1 --wait)" = '{"n":1}' ]; }
 
+# An upgrade keeps the unedited file of a release that had it as a conffile.
+mkdir -p /old/DEBIAN /old/etc/doyen
+printf 'Package: doyen\nVersion: 0.1\nArchitecture: all\nMaintainer: none\nDescription: old\n' >/old/DEBIAN/control
+echo /etc/doyen/1.conf >/old/DEBIAN/conffiles
+echo '# old' >/old/etc/doyen/1.conf
+dpkg-deb --build /old /old.deb
+dpkg --install /old.deb
 dpkg --install /doyen.deb
+[ "$(cat /etc/doyen/1.conf)" = '# old' ]
+dpkg --purge doyen
+
+dpkg --install /doyen.deb
+grep -q '^doyen.defaults' /etc/doyen/1.conf
 [ -z "$(dpkg --verify doyen | grep -v '^missing .* /usr/share/')" ]
 [ "$(stat -c '%U %G %a' /var/lib/doyen)" = "doyen doyen 700" ]
 sed -i -e "s/= 8090/= $HTTP_PORT/" -e "s/= 2552/= $CLUSTER_PORT/" /etc/doyen/1.conf

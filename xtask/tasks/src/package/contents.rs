@@ -9,8 +9,6 @@ use doyen_tests::running::run;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The example configuration in the repository.
-pub(super) const CONFIGURATION: &str = "docs/deploy/doyen.conf";
 /// Where the files of `docs/deploy` expect the program.
 const LOCAL_PROGRAM: &str = "/usr/local/bin/doyen";
 const DEPLOY: &str = "share/doyen/deploy";

@@ -4,11 +4,10 @@
 //! needs, and no changelog entry for the revision. The tree is shared with the tarball, so it would
 //! replace little more than the calls of `dpkg-deb` and `dpkg-shlibdeps`.
 
-use super::contents::{CONFIGURATION, Layout};
+use super::contents::Layout;
 use super::tree::{Tree, files_below};
 use super::{PROGRAMS, Packaging, VERSION, manual};
 use anyhow::{Context, Result};
-use doyen_tests::program;
 use doyen_tests::running::run;
 use std::fs;
 use std::process::Command;
@@ -46,7 +45,6 @@ pub(super) fn write(packaging: &Packaging<'_>) -> Result<String> {
     let architecture = architecture.trim();
     let tree = Tree::new(packaging.scratch.join("debian/doyen"));
     packaging.contents.lay_out(&tree, &LAYOUT)?;
-    tree.copy(&program::root().join(CONFIGURATION), "etc/doyen/1.conf")?;
     for (path, text) in FILES {
         tree.write(path, text)?;
     }
