@@ -279,7 +279,7 @@ async fn name_stands_for_newest_visible_job() {
         let line = format!("submit echo {class} --context {context} --set a=1 -w --json");
         jobs.push(run(token, &line).await.json()["jobId"].clone());
     }
-    for (name, newest) in [("cafe", 1), ("echo", 2)] {
+    for (name, newest) in [("cafe", 1), ("echo", 2), ("bin/echo", 2)] {
         let shown = run(&ann, &format!("jobs {name} --json")).await;
         assert_eq!(shown.json()["jobId"], jobs[newest]);
     }
@@ -301,7 +301,7 @@ async fn context_takes_options_of_run() {
     let user = User::new(&[cluster.url(0)]);
     user.write(
         "spark.properties",
-        "spark.a 1x\nspark.b 1x\nspark.executor.memory 1g\n",
+        "spark.a [1]\nspark.b 1x\nspark.executor.memory 1g\n",
     );
     user.write(
         "etl.conf",
@@ -319,7 +319,7 @@ async fn context_takes_options_of_run() {
         created.ok();
         assert!(!created.stderr.contains("warning"), "{created:?}");
         let config = cluster.api(0).get(format!("/contexts/{name}/config")).await;
-        let expected = json!({"a": "1x", "b": "2x", "c": "0x", "executor": {"memory": "3g"}});
+        let expected = json!({"a": "[1]", "b": "2x", "c": "0x", "executor": {"memory": "3g"}});
         assert_eq!(config.unwrap().json()["settings"]["spark"], expected);
     }
     stop_clean(cluster, &["plain", "filed"]).await;

@@ -124,9 +124,12 @@ pub(super) fn spark_ui(link: Option<&str>, of_driver: Option<&str>) -> String {
     }
 }
 
-/// `--set` ranks as `--conf` does. It stays as it is given unless an option replaces it, so that the
-/// server warns of a key that it repeats.
-fn with_options(client: &Client, args: &CreateContextArgs) -> Result<Vec<Setting>, Error> {
+/// The settings of `--set`, and those of the other options. `--set` ranks as `--conf` does. It stays as
+/// it is given unless an option replaces it, so that the server warns of a key that it repeats.
+fn with_options(
+    client: &Client,
+    args: &CreateContextArgs,
+) -> Result<(Vec<Setting>, Vec<Setting>), Error> {
     let pair = |setting: &Setting| (setting.key.clone(), setting.value.clone());
     let given: Vec<_> = args.set.iter().map(pair).chain(args.conf.clone()).collect();
     let mut all = args.settings.resolve(client, &given)?;
@@ -134,8 +137,8 @@ fn with_options(client: &Client, args: &CreateContextArgs) -> Result<Vec<Setting
     let mut set = args.set.clone();
     set.retain(|setting| all.get(&setting.key) == last.get(&setting.key));
     all.retain(|key, value| last.get(key) != Some(value));
-    set.extend(all.into_iter().map(|(key, value)| Setting { key, value }));
-    Ok(set)
+    let options = all.iter().map(|(key, value)| Setting::text(key, value));
+    Ok((set, options.collect()))
 }
 
 async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result<(), Error> {
@@ -143,10 +146,11 @@ async fn create(client: &Client, args: &CreateContextArgs, json: bool) -> Result
     let mut request = Request::new(Method::POST, &["contexts", name])
         .idempotent(args.idempotency_key.as_deref())
         .query("doyen.engine", args.engine.as_ref());
-    let set = with_options(client, args)?;
-    if let Some(file) = &args.config {
-        // The body wins over the query, so what overrides the file must be in the body too.
-        let body = settings::body(Some(file), &set, "spark.context-settings.")?;
+    let (set, options) = with_options(client, args)?;
+    // Options may hold secrets, and proxies log a query. The body wins over the query, so it has all.
+    if args.config.is_some() || !options.is_empty() {
+        let all = [set, options].concat();
+        let body = settings::body(args.config.as_deref(), &all, "spark.context-settings.")?;
         request = request.body(body);
     } else {
         for setting in &set {

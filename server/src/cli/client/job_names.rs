@@ -13,10 +13,12 @@ const PAGES_MAX: usize = 10;
 
 /// Some of the jobs with this name, beginning with the newest.
 pub(super) async fn find(client: &Client, name: &str) -> Result<Vec<Job>, Error> {
+    // Users also type the path that they gave to `doyen run`.
+    let file = name.rsplit('/').next().unwrap_or(name);
     let all = Request::get(&["jobs"])
         .query("describe", Some(true))
         .query("limit", Some(PAGE_JOBS));
-    let by_file = all.clone().query("name", Some(name));
+    let by_file = all.clone().query("name", Some(file));
     let mut found = search(client, &by_file, name, "").await?;
     // Servers cannot filter by the `--name` of a run, so the newer jobs are all looked at.
     let newest = found.iter().map(|job| job.job_id.to_string()).max();
@@ -56,11 +58,10 @@ async fn search(
 fn has_name(job: &Job, name: &str) -> bool {
     let first = job.binaries.iter().flatten().next();
     match kind(job) {
-        JobKind::Application(file) => file == name || title(job) == name,
-        JobKind::Job(class) => {
+        JobKind::Application(class) | JobKind::Job(class) => {
             class == name
                 || title(job) == name
-                || first.is_some_and(|it| file_name(&it.name) == name)
+                || first.is_some_and(|it| name.rsplit('/').next() == Some(file_name(&it.name)))
         }
         _ => false,
     }

@@ -32,6 +32,14 @@ impl Setting {
         }
     }
 
+    /// One whose value is a string, even if it reads as JSON.
+    pub(super) fn text(key: &str, value: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            value: quoted(value),
+        }
+    }
+
     /// As HOCON. A value that is not JSON is a string, so no character in it has a meaning.
     fn line(&self, prefix: &str) -> String {
         let path: Vec<String> = self.key.split('.').map(quoted).collect();
