@@ -2,7 +2,7 @@
 
 use super::features::application_files;
 use super::hocon::{Document, Input};
-use super::report::Problem;
+use super::report::{Problem, Report};
 use super::{Configuration, Scope};
 use doyen_support::named_file;
 use serde_json::Value;
@@ -58,16 +58,10 @@ impl ReloadStatus {
 impl Configuration {
     /// Reads the file with the checks of a start. `self` is what the server started with.
     pub fn reload(&self) -> Result<Reload, Vec<Problem>> {
-        let file = self.source.file.as_deref();
-        if file.is_some_and(named_file::is_pipe) {
+        if self.source.file.as_deref().is_some_and(named_file::is_pipe) {
             return Err(self.refusal("a pipe cannot be read again; restart the server"));
         }
-        let variables = self.source.environment.clone();
-        let overrides = &self.source.overrides;
-        let (read, report) = Self::inspect(Input::File(file), overrides, variables, Scope::Server);
-        let Some(read) = read.filter(|_| report.errors.is_empty()) else {
-            return Err(report.errors);
-        };
+        let (read, report) = self.read_again(&[])?;
         // An emptied file is valid, and would lift every limit.
         if read.security.access.logins.is_on() != self.security.access.logins.is_on() {
             return Err(self.refusal("only a restart switches logins on or off"));
@@ -80,10 +74,25 @@ impl Configuration {
         let [before, after] = documents.each_ref().map(fixed_values);
         let mut keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
         keys.retain(|key| before.get(*key) != after.get(*key));
+        // Only a restart selects other defaults.
+        let configuration = match read.source.defaults == self.source.defaults {
+            true => read,
+            false => self.read_again(&[self.source.defaults.assignment()])?.0,
+        };
         Ok(Reload {
-            configuration: read,
+            configuration,
             needs_restart: keys.into_iter().cloned().collect(),
         })
+    }
+
+    fn read_again(&self, more: &[String]) -> Result<(Self, Report), Vec<Problem>> {
+        let input = Input::File(self.source.file.as_deref());
+        let overrides = [&self.source.overrides, more].concat();
+        let variables = self.source.environment.clone();
+        match Self::inspect(input, &overrides, variables, Scope::Server) {
+            (Some(read), report) if report.errors.is_empty() => Ok((read, report)),
+            (_, report) => Err(report.errors),
+        }
     }
 
     fn document(&self) -> Result<Document, Vec<Problem>> {

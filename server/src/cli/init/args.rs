@@ -88,7 +88,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "PORT", default_value_t = 2552, value_parser = value_parser!(u16).range(1..))]
     pub(super) cluster_port: u16,
     /// Spark's master; users cannot choose another
-    #[arg(long, value_name = "URL", default_value = "local[4]")]
+    #[arg(long, value_name = "URL", default_value = "local[*]")]
     pub(super) master: String,
     /// The Python on the servers that has PySpark
     #[arg(long, value_name = "PATH", default_value = "/opt/pyspark/bin/python")]

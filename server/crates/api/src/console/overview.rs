@@ -10,7 +10,7 @@ use doyen_core::output::ClusterEvent;
 use doyen_core::view::ClusterView;
 use doyen_service::Error;
 use doyen_service::contexts::{VisibleContext, ended};
-use doyen_service::jobs::list::{JobQuery, Kinds, Load, activity, own_load};
+use doyen_service::jobs::list::{JobQuery, Load, activity, own_load};
 use doyen_service::selection::Search;
 use doyen_support::health::{Cause, Problem, Severity};
 use maud::{Markup, html};
@@ -92,14 +92,7 @@ async fn work(app: &App, caller: &Caller) -> Result<Work, Error> {
         Ok::<_, Error>((load, quotas, charts::last_hour(activity.as_ref())))
     });
     // Concurrent parts share their reads of the live jobs and of the grants.
-    let recent = jobs::recent(
-        app,
-        caller,
-        JobQuery {
-            kinds: Kinds::AllButStatements,
-            ..JobQuery::default()
-        },
-    );
+    let recent = jobs::recent(app, caller, JobQuery::default());
     let (live, recent, ended, (load, quotas, charts)) =
         tokio::try_join!(contexts::live(app, caller), recent, ended, of_jobs)?;
     Ok(Work {

@@ -4,7 +4,7 @@
 //!
 //! `doyen.livy.exact` chooses Livy's own behaviour where Doyen's differs:
 //!
-//! | | by default | exact |
+//! | | not exact | exact |
 //! | --- | --- | --- |
 //! | a session that has timed out | `dead`, and its name is free at once | not listed, and 404 |
 //! | a statement for a session that starts or has ended | 400 | 500 `Session is in state` |

@@ -29,7 +29,8 @@ pub const CHANGES: &[Change] = &[
         key: MASTER,
         default: Value("\"local[*]\""),
         condition: Always,
-        effect: "A context without a master uses all cores of its host, up to its spark.cores.max.",
+        effect: "A context without a master uses all cores of its host, up to a spark.cores.max in its \
+                 own settings.",
     },
     Change {
         since: V0_6,

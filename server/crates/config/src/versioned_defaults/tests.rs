@@ -148,3 +148,14 @@ fn relayed_driver_follows_its_context() {
         }
     }
 }
+
+#[test]
+fn reload_keeps_the_defaults() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let input = Input::File(Some(file.path()));
+    let (started, _) = Configuration::inspect(input, &[], BTreeMap::new(), Scope::Nothing);
+    std::fs::write(&file, NEW).unwrap();
+    let reload = started.unwrap().reload().unwrap();
+    assert_eq!(reload.needs_restart, [KEY]);
+    assert_eq!(reload.configuration.source.defaults, DefaultsVersion::V0_5);
+}

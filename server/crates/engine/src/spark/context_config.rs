@@ -4,6 +4,7 @@
 //! They are only for reading: they are not stored, and Spark does not get them.
 
 use crate::request_settings::RequestSettings;
+use doyen_config::versioned_defaults::DefaultsVersion;
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::server_state::hide_spare_notes;
 use serde_json::{Map, Value, json};
@@ -12,7 +13,13 @@ use serde_json::{Map, Value, json};
 pub(super) fn of(context: &ContextRecord, settings: &RequestSettings) -> String {
     let mut config = visible(&context.settings);
     let factory = "spark.jobserver.context.DefaultSparkContextFactory";
-    for (path, default) in [
+    let resources = [
+        ("memory-per-node", json!("512m")),
+        ("num-cpu-cores", json!(4)),
+    ];
+    let has_resources = settings.defaults() == DefaultsVersion::V0_5;
+    let resources = resources.into_iter().filter(|_| has_resources);
+    for (path, default) in resources.chain([
         ("context.name", json!(context.name)),
         ("context.id", json!(context.id.as_str())),
         ("is-adhoc", json!(context.adhoc)),
@@ -20,8 +27,6 @@ pub(super) fn of(context: &ContextRecord, settings: &RequestSettings) -> String 
         ("context-init-timeout", json!("60s")),
         ("forked-jvm-init-timeout", json!("30s")),
         ("launcher.spark.driver.memory", json!("1g")),
-        ("memory-per-node", json!("512m")),
-        ("num-cpu-cores", json!(4)),
         (
             "passthrough.spark.driver.allowMultipleContexts",
             json!(true),
@@ -32,7 +37,7 @@ pub(super) fn of(context: &ContextRecord, settings: &RequestSettings) -> String 
         ("streaming.batch_interval", json!(1000)),
         ("streaming.stopGracefully", json!(true)),
         ("streaming.stopSparkContext", json!(true)),
-    ] {
+    ]) {
         // Typesafe Config does not find a path that was written as one key with dots.
         let value = settings.for_jobs().get(path).cloned().unwrap_or(default);
         add(&mut config, path, value);
