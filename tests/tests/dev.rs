@@ -35,6 +35,7 @@ impl User {
             port: ports::free(1).unwrap()[0],
         };
         mock::install(&user.path("spark"), include_str!("spares/mock_submit.py"));
+        fs::write(user.path("spark/jars/hadoop-client-api-3.3.4.jar"), "").unwrap();
         fs::write(user.path("hello.py"), "print('hello')").unwrap();
         user
     }
@@ -79,8 +80,9 @@ impl User {
 
     async fn start(&self, command: Command) -> ChildProcess {
         let output = tempfile::tempdir_in(self.home.path()).unwrap().keep();
-        let dev = ChildProcess::start(command, &output, "dev").unwrap();
+        let mut dev = ChildProcess::start(command, &output, "dev").unwrap();
         let greets = async || {
+            assert!(dev.ended().unwrap().is_none(), "{}", dev.stderr());
             dev.stdout()
                 .contains("SCRIPT.py\n")
                 .then_some(())
