@@ -32,6 +32,10 @@ pub fn stop_drivers(data_dir: &Path, server: &Address) {
     let mut earlier = drivers_of(&standing(data_dir), |address| address == server);
     earlier.retain(|(pid, _)| drivers.iter().all(|(child, _)| child != pid));
     drivers.extend(earlier);
+    if drivers.is_empty() {
+        return;
+    }
+    tracing::info!(drivers = drivers.len(), "stopping this server's drivers");
     stop(drivers);
 }
 
@@ -102,10 +106,6 @@ fn is_of(mark: &str, contexts: &[ContextId]) -> bool {
 }
 
 fn stop(drivers: Vec<(u32, OwnedFd)>) {
-    if drivers.is_empty() {
-        return;
-    }
-    tracing::info!(drivers = drivers.len(), "stopping this server's drivers");
     terminate(&drivers);
     let slow = outlasting(drivers, GRACEFUL_TIMEOUT);
     // A terminated keeper kills its engine and jobs, which lets the driver go on.
