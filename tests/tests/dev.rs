@@ -163,6 +163,8 @@ async fn the_readme_shows_all_that_its_commands_print() {
     let (arguments, result) = readme("run", &user);
     let run = command(find_doyen(), &arguments).current_dir(root()).run();
     run.ok();
+    let id = |text: &str| text.split_whitespace().nth(3).unwrap().to_owned();
+    let result = result.replace(&id(&result), &id(&run.stderr));
     assert_eq!(run.stderr + &run.stdout, result);
     assert_eq!(dev.stdout() + &dev.stderr(), shown);
     assert_eq!(user.stop(dev, Signal::INT).await, STOPPING);
@@ -207,6 +209,46 @@ async fn the_printed_commands_run_a_script() {
         .assert(0, &["hello.py", "FINISHED"]);
     user.until_warm().await;
     assert_eq!(user.stop(dev, Signal::HUP).await, STOPPING);
+}
+
+#[tokio::test]
+async fn a_waiting_client_learns_of_the_stop() {
+    let user = User::new();
+    let script = "import time\nprint('began', flush=True)\ntime.sleep(600)";
+    fs::write(user.path("slow.py"), script).unwrap();
+    let dev = user.start(user.dev("")).await;
+    user.until_warm().await;
+    let elsewhere = tempfile::tempdir().unwrap();
+    let run = user.client("run slow.py");
+    let mut run = ChildProcess::start(run, elsewhere.path(), "run").unwrap();
+    let has_begun = async || {
+        run.stdout()
+            .contains("began")
+            .then_some(())
+            .ok_or(run.stderr())
+    };
+    wait::until("it runs", SOON, has_begun).await.unwrap();
+    user.stop(dev, Signal::INT).await;
+    assert!(!run.wait(SOON).await.unwrap().success());
+    assert!(run.stderr().contains("killed"), "{}", run.stderr());
+}
+
+#[tokio::test]
+async fn settings_of_spark_are_heeded() {
+    let user = User::new();
+    fs::create_dir(user.path("spark/conf")).unwrap();
+    let own = "spark.driver.defaultJavaOptions -Dmine=yes";
+    fs::write(user.path("spark/conf/spark-defaults.conf"), own).unwrap();
+    let mut dev = user.dev("");
+    dev.env("PYSPARK_DRIVER_PYTHON", "absent-jupyter");
+    let dev = user.start(dev).await;
+    let written = fs::read_to_string(user.path(DATA).join("dev.conf")).unwrap();
+    assert!(
+        written.contains("log4j2.properties\\\" -Dmine=yes"),
+        "{written}"
+    );
+    let printed = user.stop(dev, Signal::INT).await;
+    assert!(printed.contains("unset PYSPARK_DRIVER_PYTHON"), "{printed}");
 }
 
 #[tokio::test]

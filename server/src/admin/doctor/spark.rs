@@ -110,8 +110,9 @@ async fn obstacles(has_connect: bool, spark: &Installation, verdict: Verdict) ->
 }
 
 pub(super) async fn python(server: &Settings) -> Vec<Finding> {
+    const OF_DRIVER: &str = "PYSPARK_DRIVER_PYTHON";
     let python = default_python(server);
-    vec![
+    let mut findings = vec![
         match first_line(Path::new(&python), &["-c", PYTHON_VERSION]).await {
             Ok(version) => Finding::ok("python", version),
             Err(why) => {
@@ -119,7 +120,15 @@ pub(super) async fn python(server: &Settings) -> Vec<Finding> {
                 Finding::warning("python", why, &remedy)
             }
         },
-    ]
+    ];
+    // Profiles of shells often set it to `jupyter`.
+    if let Some(driver) = environment::allowed().get(OF_DRIVER)
+        && let Err(why) = first_line(Path::new(driver), &["-c", PYTHON_VERSION]).await
+    {
+        let remedy = format!("unset {OF_DRIVER}, with which scripts would run");
+        findings.push(Finding::warning("python", why, &remedy));
+    }
+    findings
 }
 
 /// Contexts work without an archive, so only one that is there and cannot be used is a warning.

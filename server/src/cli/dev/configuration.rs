@@ -96,7 +96,9 @@ fn read(file: &Path, overrides: &[String]) -> Result<Configuration, Failure> {
 /// Has Spark log only warnings from its first line on, which `spark.log.level` cannot. Spark's own
 /// files win if they say anything about that.
 pub(super) fn write_logging(folder: &DevFolder, spark: &Installation) -> Result<(), Failure> {
-    if site_files::may_configure_logging(&spark.home, &environment::allowed()) {
+    const KEY: &str = "spark.driver.defaultJavaOptions";
+    let variables = environment::allowed();
+    if site_files::configure_logging(&spark.home, &variables) {
         return Ok(());
     }
     let logging = folder.path().join("log4j2.properties");
@@ -105,11 +107,12 @@ pub(super) fn write_logging(folder: &DevFolder, spark: &Installation) -> Result<
     let url = url::Url::from_file_path(&logging)
         .map_err(|()| Failure::failed("--data-dir is no absolute path"))?;
     // Log4j prefers the spelling `log4j2.`, so with this one a run's own file wins in both.
-    let option = Value::from(format!("\"-Dlog4j.configurationFile={url}\""));
+    let own = site_files::setting(&spark.home, &variables, KEY).unwrap_or_default();
+    let option = Value::from(format!("\"-Dlog4j.configurationFile={url}\" {own}").trim_end());
     let file = folder.configuration();
     let text = fs::read_to_string(&file).map_err(folder::unwritable(&file))?;
     // Before the user's settings, which may replace it.
-    let setting = format!("\nspark.context-settings.spark.driver.defaultJavaOptions = {option}\n");
+    let setting = format!("\nspark.context-settings.{KEY} = {option}\n");
     folder::write(&file, &text.replacen('\n', &setting, 1))
 }
 

@@ -1,16 +1,19 @@
 //! `doyen dev`: runs `doyen server` for one person, and stops all that it starts.
 //!
 //! The server is a child in a process group of its own, so the terminal's signals reach only this
-//! process. It is stopped first, then the drivers, and last the store, in which they record their end.
+//! process. It ends its jobs and contexts, and is stopped. Then follow the drivers that are left, and
+//! last the store, in which they record their end.
 
 mod configuration;
 mod folder;
 mod log;
 mod ports;
 mod report;
+mod work;
 
 use super::logging::LogFormat;
 use crate::admin::doctor;
+use crate::client::http::Client;
 use clap::Args;
 use doyen_config::{ConfigArgs, Configuration};
 use doyen_engine::request_settings::RequestSettings;
@@ -107,7 +110,7 @@ async fn serve(args: &DevArgs, log_format: LogFormat) -> Result<(), Failure> {
         status = server.wait() => Some(status),
         never = reporter.follow() => match never {},
     };
-    stop(&mut server, &mut signals).await;
+    stop(&mut server, &mut signals, &reporter.client).await;
     folder.stop_processes();
     match exited.transpose().map_err(Failure::failed)? {
         Some(status) if !status.success() => Err(log.failure(status)),
@@ -145,15 +148,19 @@ fn server_command(program: &Path, folder: &DevFolder, config: &Configuration) ->
 }
 
 /// Returns when the server has exited. A further signal kills it.
-async fn stop(server: &mut Child, signals: &mut StopSignals) {
+async fn stop(server: &mut Child, signals: &mut StopSignals, client: &Client) {
     let Some(pid) = server.id().and_then(|id| Pid::from_raw(id.cast_signed())) else {
         return;
     };
     text::error("doyen: stopping the server and its contexts");
-    let _ = kill_process(pid, rustix::process::Signal::TERM);
+    let graceful = async {
+        work::end(client).await;
+        let _ = kill_process(pid, rustix::process::Signal::TERM);
+        server.wait().await
+    };
     tokio::select! {
         biased;
-        _ = server.wait() => {}
+        _ = graceful => {}
         () = signals.next() => drop(server.kill().await),
     }
 }

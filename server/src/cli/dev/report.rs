@@ -22,7 +22,7 @@ const SLOW_START_AFTER: Duration = Duration::from_secs(20);
 const PROBLEMS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Reporter {
-    client: Client,
+    pub(super) client: Client,
     greeting: String,
     slow_start: String,
 }
@@ -45,7 +45,7 @@ impl Reporter {
         ];
         if let Some(connect) = &config.api.connect {
             lines.push(format!(
-                "  Connect  sc://127.0.0.1:{}/;context=NAME",
+                "  Connect  sc://127.0.0.1:{}/;context=NAME  (after doyen contexts create NAME)",
                 connect.port
             ));
         }

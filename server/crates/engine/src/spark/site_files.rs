@@ -52,15 +52,17 @@ impl SiteDefaults {
     }
 }
 
-/// Whether Spark's files configure Log4j, or have Java options that another default would replace.
-pub fn may_configure_logging(spark_home: &Path, environment: &Properties) -> bool {
+/// Whether Spark's folder has a file for Log4j.
+pub fn configure_logging(spark_home: &Path, environment: &Properties) -> bool {
     let folder = folder(spark_home, environment);
-    let site = SiteDefaults::read(spark_home, environment).unwrap_or_default();
     let mut files = ["log4j2.properties", "log4j2.xml"].iter();
     files.any(|name| folder.join(name).exists())
-        || site
-            .properties
-            .contains_key("spark.driver.defaultJavaOptions")
+}
+
+/// A setting of `spark-defaults.conf`. The start of a context reports a file that cannot be read.
+pub fn setting(spark_home: &Path, environment: &Properties, key: &str) -> Option<String> {
+    let mut site = SiteDefaults::read(spark_home, environment).ok()?;
+    site.properties.remove(key)
 }
 
 /// What is wrong with the encoding of the two files.
