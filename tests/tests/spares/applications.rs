@@ -158,8 +158,6 @@ async fn one_run_waits_for_a_jvm_that_is_almost_warm() {
         Err(run.stderr())
     });
     let mut waiting = waiting.await.unwrap();
-    let none_ready = format!("{COLD}pool p had none ready");
-    site.run(SHOW, "", 0, &none_ready).await;
     fs::remove_file(slow).unwrap();
     assert!(waiting.wait(SOON).await.unwrap().success());
     assert!(waiting.stderr().contains(WARM), "{}", waiting.stderr());

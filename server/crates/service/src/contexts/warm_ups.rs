@@ -1,8 +1,8 @@
 //! Lets an application wait for a spare that is almost warm, in a pool with `wait`.
 //!
 //! A warm JVM saves a run about half the time of its warm-up. So the wait is the sooner way once the
-//! warm-up is half done, as judged by the pool's previous one. It comes before the creation, which
-//! then gets a spare or starts cold like any other (rule P2).
+//! warm-up is half done, as judged by the pool's previous one, and lasts no longer than that half. It
+//! comes before the creation, which then gets a spare or starts cold like any other (rule P2).
 
 use super::spares::{PoolStatus, SpareState, of_contexts};
 use crate::limits::deadline;
@@ -17,6 +17,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The duration of a pool's warm-up until one was measured.
 const ASSUMED_DURATION: Duration = Duration::from_secs(20);
+/// Shorter warm-ups vary by more than half of their duration.
+const WAIT_MIN: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// While an application waits.
@@ -60,13 +62,14 @@ impl Progress {
         }
     }
 
-    /// Reserves the spare that is worth waiting for, and returns its id.
-    fn reserve(&mut self, now: Instant) -> Option<String> {
+    /// Reserves the spare that is worth waiting for, and returns its id with the limit of the wait.
+    fn reserve(&mut self, now: Instant) -> Option<(String, Duration)> {
         let expected = self.last_duration.unwrap_or(ASSUMED_DURATION);
         let free = self.starting.iter_mut().filter(|(_, it)| !it.is_awaited);
         let (id, oldest) = free.min_by_key(|(_, it)| it.since)?;
         oldest.is_awaited = self.ready == 0 && now - oldest.since >= expected / 2;
-        oldest.is_awaited.then(|| id.clone())
+        let limit = (expected / 2).clamp(WAIT_MIN, WAIT_MAX);
+        oldest.is_awaited.then(|| (id.clone(), limit))
     }
 }
 
@@ -129,13 +132,13 @@ pub(crate) async fn wait(service: &Service, settings: &str, key: Option<&Request
     known.send_modify(|known| {
         reserved = known.get_mut(&pool).and_then(|it| it.reserve(begun));
     });
-    if let Some(spare) = reserved {
+    if let Some((spare, limit)) = reserved {
         tracing::info!(
             pool,
             spare,
             "an application waits for a spare that is almost warm"
         );
-        let limit = WAIT_MAX.min(deadline::left_of(service.settings.request_timeout) / 2);
+        let limit = limit.min(deadline::left_of(service.settings.request_timeout) / 2);
         let mut changes = known.subscribe();
         let is_over = |known: &BTreeMap<String, Progress>| {
             let progress = known.get(&pool);
@@ -180,12 +183,15 @@ mod tests {
         assert_eq!(progress.reserve(at(60)), None);
         progress.observe(&pool("a", SpareState::Starting, false), at(60));
         assert_eq!(progress.reserve(at(69)), None);
-        assert_eq!(progress.reserve(at(70)).as_deref(), Some("a"));
+        assert_eq!(
+            progress.reserve(at(70)),
+            Some(("a".to_owned(), Duration::from_secs(10)))
+        );
         assert_eq!(progress.reserve(at(71)), None);
         progress.observe(&pool("a", SpareState::Ready, false), at(100));
 
         progress.observe(&pool("b", SpareState::Starting, false), at(200));
         assert_eq!(progress.reserve(at(219)), None);
-        assert_eq!(progress.reserve(at(220)).as_deref(), Some("b"));
+        assert_eq!(progress.reserve(at(220)), Some(("b".to_owned(), WAIT_MAX)));
     }
 }
