@@ -169,7 +169,8 @@ pub(super) fn for_people(report: &Report, file: Option<&Path>, all: bool, width:
 }
 
 fn newer_defaults(differences: &[Difference], width: u16) -> String {
-    let (key, newest) = (versioned_defaults::KEY, DefaultsVersion::NEWEST);
+    let key = versioned_defaults::KEY;
+    let newest = DefaultsVersion::NEWEST;
     let title =
         format!("{key} = \"{newest}\" would change these; `doyen config defaults` explains them");
     let rows = differences
@@ -309,10 +310,13 @@ pub(super) fn defaults(args: &JsonArgs) -> ExitCode {
         return ExitCode::from(exit::STOPPED);
     }
     for changes in CHANGES.chunk_by(|a, b| a.since == b.since) {
-        let (key, version) = (versioned_defaults::KEY, changes[0].since);
+        let key = versioned_defaults::KEY;
+        let version = changes[0].since;
         line(&format!("With {key} = \"{version}\", unless a key is set:"));
         for change in changes {
-            let (key, new, old) = (change.key, new_default(change), change.before());
+            let key = change.key;
+            let new = new_default(change);
+            let old = change.before();
             let effect = wrapped(change.effect, width(), "    ");
             line(&format!("\n{key}: {new} (before: {old})\n{effect}"));
         }

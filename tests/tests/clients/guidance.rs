@@ -267,7 +267,8 @@ async fn refusal_reveals_nothing_hidden() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn name_stands_for_newest_visible_job() {
     let site = TwoUsers::start().await;
-    let (ann, bob) = (site.ann.clone(), site.bob.clone());
+    let ann = site.ann.clone();
+    let bob = site.bob.clone();
     let run = |token: &str, line: &str| site.command(token, line).end();
     let mut jobs = Vec::new();
     for (token, class, context) in [
@@ -287,6 +288,9 @@ async fn name_stands_for_newest_visible_job() {
     assert_eq!(log.ok(), "job cafe");
     log.fails(0, jobs[1].as_str().unwrap());
     assert_eq!(run(&ann, "wait cafe").await.json(), json!({"a": 1}));
+    run(&ann, "logs secret")
+        .await
+        .fails(1, "`doyen logs --context secret`");
     run(&bob, "logs cafe-au-lait").await.fails(1, "HTTP 404");
     for line in ["kill cafe", "rerun cafe"] {
         let refused = run(&ann, line).await;

@@ -1,13 +1,17 @@
 //! `doyen logs`. Offsets are the same at every server, so a broken stream resumes anywhere.
 
 use super::args::LogsArgs;
+use super::job_details::detail;
 use super::{ids, output};
 use crate::client::error::Error;
 use crate::client::failover::{Failure, Retries, Verdict, verdict};
 use crate::client::http::Client;
 use crate::client::message::{Request, is_success};
+use doyen_jobs::description::shell_word;
 use doyen_stores::logs::streams::Stream;
+use serde::de::IgnoredAny;
 use std::time::{Duration, Instant};
+use uuid::Uuid;
 
 /// The min time between the starts of two requests of a follower.
 const RESUME_INTERVAL: Duration = Duration::from_millis(200);
@@ -52,10 +56,21 @@ enum Part {
 /// Where a log goes. Returns whether somebody still reads it.
 type Sink<'a> = &'a dyn Fn(&[u8]) -> Result<bool, Error>;
 
+async fn is_context(client: &Client, name: &str) -> bool {
+    detail::<IgnoredAny>(client, &["contexts", name])
+        .await
+        .is_some()
+}
+
 pub(super) async fn print(client: &Client, args: &LogsArgs) -> Result<(), Error> {
     let request = match (&args.job, &args.context) {
         (Some(job), _) => {
             let id = ids::resolve(client, job).await?;
+            if Uuid::try_parse(&id).is_err() && is_context(client, job).await {
+                let name = shell_word(job);
+                let hint = format!("for the log of the context, use `doyen logs --context {name}`");
+                client.progress.note(&hint);
+            }
             Request::get(&["jobs", &id, "log"])
         }
         (None, name) => Request::get(&["contexts", name.as_deref().unwrap_or_default(), "log"]),
