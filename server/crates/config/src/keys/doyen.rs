@@ -3,6 +3,8 @@
 use crate::key::Kind::{Choice, Duration, HostNames, Name, Origins, Path, Text, Whole};
 use crate::key::{KeyDoc, key};
 
+pub(crate) const DEFAULTS: &str = "doyen.defaults";
+
 /// Doyen's own keys.
 pub(super) const KEYS: &[KeyDoc] = &[
     key(
@@ -219,14 +221,15 @@ pub(super) const KEYS: &[KeyDoc] = &[
         "doyen.times.bootstrap-delay",
         Duration,
         "20 s",
-        "Extra wait before bootstrapping the cluster for each earlier seed node.",
+        "Extra wait before the first bootstrap for each earlier seed node.",
     ),
     key(
         "doyen.times.rebootstrap-after",
         Duration,
         "10 s",
-        "If no member answers and the singleton's store heartbeat has not advanced for this \
-         long, a starting server bootstraps the cluster again. Above 2 × \
+        "If all members seem dead and the singleton's store heartbeat has not advanced for this \
+         long, a starting server takes over. If they are only silent, it waits at least as long \
+         as a member would before it downs them. Above 2 × \
          store-heartbeat-interval + store-timeout.",
     ),
     key(
@@ -285,5 +288,12 @@ pub(super) const KEYS: &[KeyDoc] = &[
         Duration,
         "60 s",
         "An ad-hoc context that receives no job stops after this.",
+    ),
+    key(
+        DEFAULTS,
+        Name,
+        "\"0.5\"",
+        "The release whose defaults apply to the keys that are not set: 0.5, which are \
+     spark-jobserver's, or 0.6. Give a new site the newest.",
     ),
 ];

@@ -6,6 +6,7 @@ mod doyen;
 mod spark;
 mod suggestion;
 
+pub(crate) use doyen::DEFAULTS;
 pub use suggestion::nearest;
 
 use super::aliases::{current_name, older_name};
@@ -14,8 +15,7 @@ use super::key::{KeyDoc, Kind};
 /// Every key that is known.
 pub(super) fn all() -> impl Iterator<Item = &'static KeyDoc> {
     let base = spark::KEYS.iter().chain(akka::KEYS).chain(doyen::KEYS);
-    base.chain(super::versioned_defaults::KEYS)
-        .chain(super::features::keys())
+    base.chain(super::features::keys())
 }
 
 /// Every key that is understood. A key with an older name has a second row under that name.

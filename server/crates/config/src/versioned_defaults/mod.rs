@@ -13,7 +13,6 @@ pub use table::CHANGES;
 use crate::checks::{Context, is_loopback};
 use crate::features::access;
 use crate::hocon::{Document, Hidden, parse_value};
-use crate::key::{KeyDoc, Kind, key};
 use crate::keys;
 use crate::report::{Problem, Report, Source};
 use crate::spark_settings::spark_key;
@@ -25,20 +24,12 @@ use serde_json::Value;
 use std::fmt;
 
 /// The key of the server's file, and the name under which a context stores its version.
-pub const KEY: &str = "doyen.defaults";
+pub const KEY: &str = keys::DEFAULTS;
 const MASTER: &str = "spark.master";
 const CONTEXT_SETTINGS: &str = "spark.context-settings";
 /// How many of Spark's settings a [`Difference`] names.
 const NAMED_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 100;
-
-pub(crate) const KEYS: &[KeyDoc] = &[key(
-    KEY,
-    Kind::Name,
-    "\"0.5\"",
-    "The release whose defaults apply to the keys that are not set: 0.5, which are \
-     spark-jobserver's, or 0.6. Give a new site the newest.",
-)];
 
 /// A release that has changed defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,9 +124,8 @@ impl DefaultsVersion {
                 place: Some(document.sources.place(value.origin)),
                 key: Some(KEY.to_owned()),
                 message: format!(
-                    "found `{}`, expected {known}: this release has no other defaults, so upgrade \
-                     Doyen before you select newer ones",
-                    value.shown()
+                    "found `{}`, expected {known}; the defaults of a later release need that release",
+value.shown()
                 ),
             });
             Self::default()

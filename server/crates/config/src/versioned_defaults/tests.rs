@@ -1,3 +1,5 @@
+//! What `doyen.defaults` changes for servers, drivers and reloads.
+
 use super::*;
 use crate::drivers::without_stores;
 use crate::{Configuration, Input, Scope, Snapshot};
