@@ -1,4 +1,4 @@
-"""Installs Doyen in each way that the book names, and runs a script with `doyen dev` and `doyen run`.
+"""Installs Doyen in each way that the book names, and runs a script with it.
 
 The part `wheel` of `cargo xtask ci --full` runs this. Every session is outside the checkout, has no
 Rust in PATH, and belongs to a user who is not root: under root, to `nobody`. Only the builds from
@@ -172,7 +172,7 @@ def first_run(user: User, doyen: str | Path) -> None:
     with server(user, doyen):
         count, client = user.run(doyen, "run", "script.py").split()
         assert count == "10" and user.home in Path(client).parents, (count, client)
-    # Only an installation has the libraries of both Scala versions: the server has compiled nothing.
+    # Only an installation has the libraries of both Scala versions, so the server compiled nothing.
     jars = list(user.home.rglob("jvm/doyen-*.jar"))
     assert jars and all(any(jar.parent.glob("scalactic_2.13-*.jar")) for jar in jars), jars
 
