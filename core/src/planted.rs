@@ -103,7 +103,7 @@ mod catalogue {
         RefoundIgnoresPulse "refound-ignores-pulse" ["rightful_moves", "someone_survives"],
         /// Bootstrapping again is not guarded by `pulse` (F4).
         RefoundUnguarded "refound-unguarded" ["sane_records"],
-        /// A later seed node bootstraps again too early, without waiting for its turn (F4).
+        /// A server bootstraps again long before `rebootstrap-after` (F4).
         RefoundTooSoon "refound-too-soon" ["rightful_moves", "sane_records"],
         /// A joiner sends `Join` only to the members that can admit it.
         BystandersUntold "bystanders-untold" ["newcomers"],
@@ -579,7 +579,7 @@ mod catalogue {
         StalledSideSilent "stalled-side-silent" ["rightful_survivors"],
         /// The first side to regain the store does not wait for the others (R9).
         OutageWithoutGrace "outage-without-grace" ["rightful_survivors"],
-        /// Each store outage restarts a seed node's wait for its turn (F4).
+        /// Each store outage restarts the wait to bootstrap again (F4).
         OutageRestartsTurn "outage-restarts-turn" ["lasting_service"],
         /// A server ignores records of the cluster that are older than it has seen, or missing (F9).
         RollbackIgnored "rollback-ignored" ["store_damage"],
@@ -609,6 +609,10 @@ mod catalogue {
         HostReportsIgnored "host-reports-ignored" ["broken_hosts_avoided"],
         /// A driver exits when half of its lease has passed (E7).
         ExitsBeforeExpiry "exits-before-expiry" ["justified_exit"],
+        /// A server waits `bootstrap-delay` for each earlier seed node, dead or alive (F4).
+        RebootstrapByPosition "rebootstrap-by-position" ["singleton_returns"],
+        /// A server that is not a member downs silent members after `rebootstrap-after` (F4).
+        OutsiderDownsEarly "outsider-downs-early" ["outsiders_wait"],
     }
 
     thread_local! {

@@ -2,7 +2,7 @@
 //! fails.
 
 use doyen_tests::cluster::Cluster;
-use doyen_tests::fixtures::{CONTEXT, SOON, cluster, prepare_process_context, stop_clean};
+use doyen_tests::fixtures::{CONTEXT, Fixture, SOON, cluster, prepare_process_context, stop_clean};
 use doyen_tests::load::{Jobs, Kind, Load, Plan, Sample, Summary, gap_ms, sum_up};
 use doyen_tests::running::Fault;
 use doyen_tests::wait;
@@ -198,4 +198,24 @@ async fn one_of_two_servers_survives() {
         assert_none_failed(&load.finish().await, &survivors, start);
         stop_clean(cluster, &[CONTEXT]).await;
     }
+}
+
+/// The dead server is the first seed node, whose turn would outlast this test.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn survivor_restarts_beside_a_dead_server() {
+    let settings = "doyen.times.bootstrap-delay = 10m";
+    let mut cluster = Fixture::servers(2).settings(settings).start().await;
+    cluster.kill(0).await.unwrap();
+    cluster.stop(1).await.unwrap();
+    cluster.start_server(1).unwrap();
+    let api = cluster.api(1);
+    let serves = async || {
+        let created = api.create_process_context(CONTEXT).await;
+        created.map_err(|error| error.to_string())
+    };
+    wait::until("a singleton serves", SOON, serves)
+        .await
+        .unwrap();
+    api.delete_context(CONTEXT).await.unwrap();
+    stop_clean(cluster, &[]).await;
 }

@@ -2,6 +2,10 @@
 //!
 //! A `Gossip` message carries the full state: roster, statuses, seen set, version, reachability and
 //! tombstones. After a change it is sent at most every 20 ms. This suits up to 16 servers.
+//!
+//! A member whose state is outdated gets a reply, but only one between two periodic rounds, and none if
+//! a change has gone to it since. On a slow link every state is outdated when it arrives, so replies to
+//! replies would never end, and each change would add more of them.
 
 use super::membership::Membership;
 use super::state::State;
@@ -9,14 +13,12 @@ use crate::identity::Identity;
 use crate::planted::planted;
 use crate::time::Time;
 use crate::wire::Message;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The minimum pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(20);
 const INTERVAL: Duration = Duration::from_secs(1);
-/// At most this many outdated states of one member get an immediate reply between two rounds.
-const REPLIES_MAX: u32 = 16;
 
 #[derive(Clone, Debug)]
 pub(super) struct Gossiper {
@@ -26,11 +28,19 @@ pub(super) struct Gossiper {
     /// The next round if nothing changes. It coincides with the slow heartbeats, to save a wake-up.
     next: Time,
     turn: usize,
-    /// Replies to each member since the last round.
-    replies: BTreeMap<Identity, u32>,
+    /// Which members have been sent a change or a reply since the last periodic round.
+    informed: Informed,
+    /// Those of them whose state has been outdated since. The next round goes to them too.
+    behind: BTreeSet<Identity>,
     /// Our own entry in the version that last went to all members.
     #[cfg(debug_assertions)]
     spread: u64,
+}
+
+#[derive(Clone, Debug)]
+enum Informed {
+    All,
+    Only(BTreeSet<Identity>),
 }
 
 impl Gossiper {
@@ -40,7 +50,8 @@ impl Gossiper {
             sent: now,
             next: now.next(INTERVAL),
             turn: 0,
-            replies: BTreeMap::new(),
+            informed: Informed::Only(BTreeSet::new()),
+            behind: BTreeSet::new(),
             #[cfg(debug_assertions)]
             spread: 1,
         }
@@ -61,29 +72,37 @@ impl Gossiper {
         self.check_invariants(state, membership);
         self.sent = state.now;
         self.next = state.now.next(INTERVAL);
-        self.replies.clear();
+        let mut behind = std::mem::take(&mut self.behind);
         let members = membership.members().keys();
-        let peers: Vec<_> = members.filter(|peer| connected.contains(*peer)).collect();
+        let mut peers: Vec<_> = members.filter(|peer| connected.contains(*peer)).collect();
         if std::mem::take(&mut self.dirty) {
-            for peer in peers {
-                send(state, membership, peer);
+            self.informed = Informed::All;
+        } else {
+            self.informed = Informed::Only(BTreeSet::new());
+            if !peers.is_empty() {
+                self.turn = self.turn.wrapping_add(1);
+                behind.insert(peers[self.turn % peers.len()].clone());
             }
-        } else if !peers.is_empty() {
-            self.turn = self.turn.wrapping_add(1);
-            send(state, membership, peers[self.turn % peers.len()]);
+            peers.retain(|peer| behind.contains(*peer));
+        }
+        for peer in peers {
+            send(state, membership, peer);
         }
     }
 
-    /// Replies to a member whose state is outdated. A node that was paused may find a thousand old
-    /// states of each peer in its queue, so beyond a limit the reply waits for the next round.
+    /// Replies to a member whose state is outdated, at once or with the next round.
     pub(super) fn reply(&mut self, state: &mut State, membership: &Membership, to: &Identity) {
-        let replies = self.replies.entry(to.clone()).or_default();
-        *replies = replies.saturating_add(1);
         planted!(AnswersAllGossip => return send(state, membership, to));
-        if *replies <= REPLIES_MAX {
+        if membership.status(to).is_none() {
+            return;
+        }
+        if let Informed::Only(informed) = &mut self.informed
+            && !self.dirty
+            && informed.insert(to.clone())
+        {
             send(state, membership, to);
         } else {
-            self.dirty = true;
+            self.behind.insert(to.clone());
         }
     }
 

@@ -14,6 +14,7 @@
 //! | [`reachability`], `heartbeat`, `links` | failure detection and connections |
 //! | [`downing`] | changes of the roster (the member list in the store), split-brain resolution |
 //! | `singleton` | the holder's store heartbeat, hand-over and take-over |
+//! | `turns` | every wait that depends on a position or an age |
 //! | `protocol` | all of these together: routes messages and records to them |
 //! | `node` | the protocol and the service together: inputs, steps, deadlines |
 
@@ -37,6 +38,7 @@ mod status;
 mod store_queue;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod watermark;
 
 #[doc(inline)]

@@ -180,17 +180,14 @@ impl Protocol {
     }
 
     pub(super) fn on_link(&mut self, event: LinkEvent) {
+        self.join.contacts.on_link(&mut self.state, &event);
         match event {
             LinkEvent::Up { peer } => {
                 self.links.up(&peer);
-                self.join.contacts.on_connected(&mut self.state, &peer);
                 gossiper::send(&mut self.state, &self.membership, &peer);
                 self.replaced_by(&peer);
             }
-            LinkEvent::Down { peer } => {
-                self.links.down(&self.state, &peer);
-                self.join.contacts.forget(&peer);
-            }
+            LinkEvent::Down { peer } => self.links.down(&self.state, &peer),
             LinkEvent::Refused { address } => {
                 for dead in self.links.broken_at(&address) {
                     self.proved_dead(&dead, "refused");
@@ -308,7 +305,7 @@ impl Protocol {
             self.follower
                 .deadline(state)
                 .filter(|_| !self.follower.is_reading()),
-            self.join.deadline(state),
+            self.join.deadline(state, self.links.connected()),
             self.roster.deadline(state),
             self.leave.deadline(state),
             self.detector

@@ -43,7 +43,7 @@ pub struct Times {
     pub seed_node_timeout: Duration,
     /// The additional wait of each later seed node (F3).
     pub seed_takeover: Duration,
-    /// How long `pulse` must stall before a cluster is bootstrapped again (F4).
+    /// How long `pulse` must stall before a cluster whose members seem dead is bootstrapped again (F4).
     pub refound_after: Duration,
     /// How long a joiner waits to be admitted before it retries (F1).
     pub join_retry: Duration,
@@ -120,6 +120,14 @@ impl Times {
     #[must_use]
     pub const fn beat_age_max(&self) -> Duration {
         self.beat_renewal.saturating_mul(2)
+    }
+
+    /// How long a side that is not preferred waits, from the start of a partition, before it downs
+    /// the others (R4).
+    pub(crate) const fn partition_timeout(&self) -> Duration {
+        self.unreachable_after()
+            .saturating_add(self.stable_after)
+            .saturating_add(self.downing_delay())
     }
 
     pub(super) fn check_server_times(&self) -> Result<(), ConfigError> {

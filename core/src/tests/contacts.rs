@@ -2,6 +2,7 @@
 
 use super::formation::{ack, contacted, digest, joins, link, nack};
 use super::races::warnings;
+use super::rebootstrap::refuse;
 use super::world::{World, cluster, config, ms, s, secs};
 use crate::input::{Command, Input, LinkEvent};
 use crate::records::cluster::Generation;
@@ -76,10 +77,11 @@ fn f4_turn_has_own_timer() {
     cluster(&mut store, 3, &[2], &s(2));
     let mut world = World::start(&s(1), store, config);
     world.run();
+    refuse(&mut world, &[2]);
     world.pass(ms(10_029));
     assert_eq!(world.members(), [s(2)]);
     world.pass(ms(1));
-    assert_eq!(world.members(), [s(1)]);
+    assert_eq!(world.members(), [s(2), s(1)]);
 }
 
 #[test]

@@ -118,13 +118,21 @@ fn f1_join_repeats_with_same_generation() {
 /// A Join that was sent may still take effect, so a retry needs a new incarnation (F2).
 #[test]
 fn f1_join_timeout_reincarnates() {
-    let mut world = World::newcomer(&s(3), &[1, 2], 1);
-    link(&mut world, 1);
-    ack(&mut world, 1);
-    world.pass(ms(9_990));
-    assert_eq!(world.stops, []);
-    world.pass(ms(20));
-    assert_eq!(world.stops, [StopReason::Reincarnate]);
+    let causes: [fn(&mut World); 2] = [World::store_heartbeat, |world| world.outage(secs(3))];
+    for cause in causes {
+        let mut world = World::newcomer(&s(3), &[1, 2], 1);
+        link(&mut world, 1);
+        ack(&mut world, 1);
+        world.pass(secs(8));
+        ack(&mut world, 1);
+        world.store_heartbeat();
+        world.pass(ms(2_500));
+        assert_eq!(world.stops, []);
+        ack(&mut world, 1);
+        cause(&mut world);
+        world.pass(secs(1));
+        assert_eq!(world.stops, [StopReason::Reincarnate]);
+    }
 }
 
 #[test]
@@ -568,6 +576,7 @@ fn f1_no_retry_without_a_member() {
     ack(&mut world, 1);
     nack(&mut world, 1, NackReason::Storeless);
     world.pass(secs(12));
+    world.store_heartbeat();
     assert_eq!(world.stops, []);
     ack(&mut world, 1);
     assert_eq!(world.stops, [StopReason::Reincarnate]);

@@ -133,16 +133,23 @@ fn draining_server_gossips_once() {
 }
 
 #[test]
-fn excess_replies_become_one_round() {
+fn further_replies_wait_for_the_round() {
     let mut world = at_rest();
+    // A periodic round has come after the last change.
+    world.pass(secs(1));
     let gossip = Membership::new(s(1), String::new()).gossip().clone();
     let outdated = Message::Gossip { to: s(2), gossip };
-    let sent = [(); 18].map(|()| {
-        world.forget();
-        world.says(&s(1), outdated.clone());
-        world.sent.len()
-    });
-    assert_eq!(sent[15..], [1, 2, 1]);
+    // The rounds alternate between the other two members.
+    for _ in 0..2 {
+        let sent = [(); 3].map(|()| {
+            world.forget();
+            world.says(&s(1), outdated.clone());
+            world.sent.len()
+        });
+        assert_eq!(sent, [1, 0, 0]);
+        world.pass(secs(1));
+        assert!(gossip_targets(&world).contains(&s(1)));
+    }
 }
 
 #[test]

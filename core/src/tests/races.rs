@@ -56,7 +56,10 @@ fn f3_seeds_await_slow_first_seed() {
 fn f4_full_restart_awaits_first_seed() {
     for me in [2, 3] {
         let mut world = World::newcomer(&reincarnated(me), &[1, 2, 3], 1);
-        world.pass(secs(29));
+        for peer in (1..=3).filter(|n| *n != me).map(reincarnated) {
+            world.handle(Input::Link(LinkEvent::Up { peer }));
+        }
+        world.pass(ms(10_100));
         assert_eq!(world.commits, [], "it is the first seed's turn for so long");
         world.writes_roster(&[reincarnated(1)]);
         world.takes_singleton(&reincarnated(1));

@@ -1,7 +1,9 @@
 //! Bootstrapping a cluster again from its record (rules F4, F5).
 
+use super::formation::{ack, link};
 use super::world::{StoreResponse, World, cluster, config, layout, ms, reincarnated, s, secs};
 use crate::config::seed_digest;
+use crate::identity::Identity;
 use crate::input::{Input, LinkEvent};
 use crate::output::{ClusterEvent, StopReason};
 use crate::records::cluster::{ClusterRecord, Generation};
@@ -12,12 +14,75 @@ use crate::wire::{Message, NackReason};
 /// Everything that F4 guards: roster, singleton and `pulse`, each by the version that was read.
 const REBOOTSTRAP: [&str; 3] = ["put cluster@0", "put singleton@0", "put pulse@0"];
 
+/// A restarted server that hears nothing of the members.
+fn cut_off(n: u16, members: &[u16]) -> World {
+    let holder = members.first().copied().unwrap_or(1);
+    World::newcomer(&reincarnated(n), members, holder)
+}
+
+/// One whose connections all the members' addresses refuse.
 fn restarted(n: u16, members: &[u16]) -> World {
-    World::newcomer(
-        &reincarnated(n),
-        members,
-        members.first().copied().unwrap_or(1),
-    )
+    let mut world = cut_off(n, members);
+    refuse(&mut world, members);
+    world
+}
+
+pub(super) fn refuse(world: &mut World, servers: &[u16]) {
+    for address in servers.iter().map(|n| s(*n).address) {
+        if address != world.me.address {
+            world.handle(Input::Link(LinkEvent::Refused { address }));
+        }
+    }
+}
+
+/// The members after a bootstrap at exactly this time from now.
+fn bootstraps_after(mut world: World, millis: u64) -> Vec<Identity> {
+    world.pass(ms(millis - 10));
+    assert_eq!(world.commits, []);
+    world.pass(ms(20));
+    assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
+    world.members()
+}
+
+#[test]
+fn f4_silent_members_get_a_members_wait() {
+    let alone = [reincarnated(1)];
+    assert_eq!(bootstraps_after(cut_off(1, &[2, 3]), 27_000), alone);
+    let mut world = cut_off(1, &[2, 3]);
+    refuse(&mut world, &[2]);
+    assert_eq!(bootstraps_after(world, 27_000), alone);
+    let mut world = restarted(1, &[2, 3]);
+    let address = s(3).address;
+    world.handle(Input::Link(LinkEvent::Silent { address }));
+    assert_eq!(bootstraps_after(world, 27_000), alone);
+}
+
+#[test]
+fn f4_only_another_incarnation_shows_death() {
+    let all = vec![s(2), s(3), reincarnated(1)];
+    let alone = vec![reincarnated(1)];
+    for (peer, wait, members) in [(reincarnated(3), 10_000, all), (s(3), 27_000, alone)] {
+        let mut world = restarted(1, &[2, 3]);
+        world.handle(Input::Link(LinkEvent::Up { peer }));
+        assert_eq!(bootstraps_after(world, wait), members);
+    }
+}
+
+#[test]
+fn f4_old_offer_prevents_nothing() {
+    let mut world = cut_off(1, &[2, 3]);
+    link(&mut world, 2);
+    ack(&mut world, 2);
+    assert_eq!(bootstraps_after(world, 27_000), [reincarnated(1)]);
+}
+
+#[test]
+fn f4_pause_does_not_age_an_offer() {
+    let mut world = cut_off(1, &[2, 3]);
+    link(&mut world, 2);
+    ack(&mut world, 2);
+    world.pause(secs(3_600));
+    assert_eq!(world.commits, []);
 }
 
 #[test]
@@ -31,7 +96,7 @@ fn f4_stalled_store_heartbeat_allows_it() {
     assert_eq!(record.id.as_str(), "one");
     assert_eq!(record.secret.0, "secret");
     assert_eq!(record.roster.generation, Generation(4));
-    assert_eq!(record.roster.listed, [reincarnated(1)]);
+    assert_eq!(record.roster.listed, [s(2), s(3), reincarnated(1)]);
     assert_eq!(
         (world.singleton().epoch.0, world.singleton().holder),
         (6, reincarnated(1))
@@ -59,9 +124,9 @@ fn f4_stall_during_outage_proves_nothing() {
 
 #[test]
 fn f4_short_outages_keep_turn() {
-    // The turn is at 50 s. Outages less than 10 s apart put it off by 30 s.
-    for (up, rounds) in [(15, 4), (4, 22)] {
-        let mut world = restarted(3, &[1, 2]);
+    // The turn is at 27 s. Outages less than 10 s apart put it off by 30 s.
+    for (up, rounds) in [(15, 2), (4, 16)] {
+        let mut world = cut_off(3, &[1, 2]);
         for round in 0..rounds {
             assert!(
                 round > rounds * 3 / 4 || world.commits.is_empty(),
@@ -143,6 +208,7 @@ fn f4_wait_starts_at_first_read() {
     let mut world = World::start(&reincarnated(1), store, config());
     world.store_unavailable = true;
     world.run();
+    refuse(&mut world, &[2, 3]);
     world.pass(secs(60));
     world.store_unavailable = false;
     world.pass(secs(10));
@@ -156,27 +222,37 @@ fn f4_wait_starts_at_first_read() {
 }
 
 #[test]
-fn f4_seeds_precede_non_seeds() {
-    for (me, turn) in [(1, 10_000), (2, 30_000), (3, 50_000), (9, 70_000)] {
+fn f4_only_connected_earlier_seeds_take_turns() {
+    for (me, connected, turn) in [
+        (1, &[2, 3][..], 10_000),
+        (3, &[], 10_000),
+        (3, &[2], 10_150),
+        (9, &[1, 2, 3], 10_450),
+    ] {
         let mut world = restarted(me, &[4, 5]);
-        world.pass(ms(turn - 10));
-        assert_eq!(world.commits, []);
-        world.pass(ms(20));
-        assert_eq!(world.written(&cluster_key()), [REBOOTSTRAP]);
+        for seed in connected {
+            link(&mut world, *seed);
+        }
+        let members = bootstraps_after(world, turn);
+        assert_eq!(members, [s(4), s(5), reincarnated(me)]);
     }
 }
 
-/// While a member answers, its cluster is joined, never replaced.
+/// It waits as long as for a silent member: one that cannot write still answers.
 #[test]
-fn f4_answering_member_prevents_it() {
+fn f4_answering_member_delays_it() {
     let mut world = restarted(1, &[2, 3]);
     let seeds = seed_digest(&config().seeds);
     world.handle(Input::Link(LinkEvent::Up { peer: s(2) }));
-    world.pass(secs(9));
-    let generation = Generation(3);
-    world.says(&s(2), Message::ContactAck { seeds, generation });
-    world.pass(secs(9));
+    for _ in 0..26 {
+        world.pass(secs(1));
+        let seeds = seeds.clone();
+        let generation = Generation(3);
+        world.says(&s(2), Message::ContactAck { seeds, generation });
+    }
     assert_eq!((&world.commits[..], &world.stops[..]), (&[][..], &[][..]));
+    world.pass(ms(2_100));
+    assert_eq!(world.members(), [reincarnated(1)]);
 }
 
 /// A Nack does not keep a dead cluster from being bootstrapped again.

@@ -113,6 +113,8 @@ fn r2_older_gossip_answered_not_merged() {
     let mut world = World::member(1, &[1, 2], 1);
     let old = exiting(&world, 2);
     world.writes_roster(&[s(1), s(2), s(3)]);
+    // The change has gone to all, and a periodic round has followed it.
+    world.pass(ms(1_500));
     world.forget();
     world.says(&s(2), old);
     let view = world.server.view(world.now);

@@ -398,14 +398,18 @@ fn s5_one_challenge_per_second() {
 
 /// S5: only servers that get the holder's fast heartbeats challenge it when they are missing.
 #[test]
-fn s5_only_five_candidates_challenge_silence() {
-    let members: Vec<u16> = (1..=8).collect();
-    for (n, owed) in [(6, true), (7, false), (8, false)] {
-        let mut world = candidate(n, &members);
+fn s5_only_neighbours_challenge_silence() {
+    let members: Vec<u16> = (1..=20).collect();
+    let holder = World::member(1, &members, 1);
+    let challengers = (2..=20).filter(|n| {
+        let mut world = candidate(*n, &members);
         world.silence(&s(1));
         world.pass(ms(3_000));
-        assert_eq!(!challenges(&world).is_empty(), owed, "server {n}");
-    }
+        let is_owed = holder.plan.targets.get(&s(*n).address) == Some(&ms(200));
+        assert_eq!(!challenges(&world).is_empty(), is_owed, "server {n}");
+        is_owed
+    });
+    assert!((9..19).contains(&challengers.count()));
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn splits() -> World {
 
 fn rebootstraps() -> World {
     let mut world = started(&reincarnated(1), &[2, 3], 2);
-    world.pass(secs(11));
+    world.pass(secs(28));
     assert_eq!(world.singleton().holder, reincarnated(1));
     world
 }

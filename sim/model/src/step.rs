@@ -30,6 +30,8 @@ pub enum Step {
     Bootstrap,
     /// Replaces all members and the holder (F4, F5).
     Rebootstrap,
+    /// Adds its writer, in place of another incarnation of its address, and replaces the holder (F4).
+    StepIn,
     /// Adds joiners, in place of other incarnations of their addresses (F2).
     Admit(Vec<Join>),
     /// Removes members that are downed or leave (R1, R4, R5).
@@ -81,7 +83,9 @@ impl Step {
         match self {
             // It creates the others under a new cluster id, where they cannot exist.
             Self::Bootstrap => &[Cluster],
-            Self::Rebootstrap | Self::TakeFromSilent(_) => &[Cluster, Singleton, Pulse],
+            Self::Rebootstrap | Self::StepIn | Self::TakeFromSilent(_) => {
+                &[Cluster, Singleton, Pulse]
+            }
             Self::Admit(_) | Self::Remove(_) | Self::TakeFromDead | Self::HandOver(_) => {
                 &[Cluster, Singleton]
             }
@@ -95,11 +99,11 @@ impl Step {
     fn is_allowed(&self, writer: Server, cache: &Records) -> bool {
         let is_member = |server: &Server| cache.roster.members.contains(server);
         if !is_member(&writer) {
-            return *self == Self::Rebootstrap;
+            return matches!(self, Self::Rebootstrap | Self::StepIn);
         }
         let is_holder = cache.singleton.holder == writer;
         match self {
-            Self::Bootstrap | Self::Rebootstrap => false,
+            Self::Bootstrap | Self::Rebootstrap | Self::StepIn => false,
             Self::Admit(joins) => {
                 let is_valid = |join: &Join| {
                     let is_twin = |other: &&Join| other.joiner.address == join.joiner.address;
@@ -130,6 +134,13 @@ impl Step {
                 roster: Some(next_roster(cache, [writer].into())),
                 ..move_singleton(cache, writer)
             },
+            Self::StepIn => {
+                let kept = members.filter(|old| old.address != writer.address);
+                Transaction {
+                    roster: Some(next_roster(cache, kept.chain([writer]).collect())),
+                    ..move_singleton(cache, writer)
+                }
+            }
             Self::Admit(joins) => {
                 let joiners = || joins.iter().map(|join| join.joiner);
                 let kept = members.filter(|old| joiners().all(|new| new.address != old.address));

@@ -224,6 +224,8 @@ oracles! {
     process::justified_exit::JustifiedExit = "rightful_exits",
     downing::someone_survives::SomeoneSurvives,
     downing::rightful_survivors::RightfulSurvivors,
+    downing::outsiders_wait::OutsidersWait,
+    singleton::singleton_returns::SingletonReturns,
     downing::lasting_service::LastingService,
     membership::view_agreement::ViewAgreement = "agreement",
     requests::no_foreign_context::NoForeignContext,

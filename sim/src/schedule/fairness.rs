@@ -184,21 +184,18 @@ fn jobs(schedule: &Schedule) -> Duration {
 
 /// For each time setting, the largest value among the servers.
 pub(crate) fn slowest(schedule: &Schedule) -> Times {
-    let mut slowest = Times::default();
-    let mut first = true;
-    for server in &schedule.servers {
-        let Ok(config) = settings::config_of(schedule, Some(server)) else {
-            continue;
-        };
-        let times = config.times();
-        if first {
-            slowest = times.clone();
-            first = false;
-            continue;
-        }
-        settings::take_longer(&mut slowest, times);
-    }
-    slowest
+    let slowest = times_of_servers(schedule).reduce(|mut slowest, times| {
+        settings::take_longer(&mut slowest, &times);
+        slowest
+    });
+    slowest.unwrap_or_default()
+}
+
+/// The times of each server whose settings are valid.
+pub(crate) fn times_of_servers(schedule: &Schedule) -> impl Iterator<Item = Times> {
+    let servers = schedule.servers.iter();
+    let configs = servers.filter_map(|server| settings::config_of(schedule, Some(server)).ok());
+    configs.map(|config| config.times().clone())
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@
 //!   and is valid only for that generation's successor. A late one is refused at once, and its
 //!   sender asks again as a new incarnation, without exiting.
 //! - The leader may be unable to write, so other members admit the joiner too. Each waits one
-//!   second for every older member that seems able to. It also requires the joiner to be connected
-//!   to every member that an older member can reach.
+//!   second for every older member that seems able to, up to five. It also requires the joiner to be
+//!   connected to every member that an older member can reach.
 //!
 //! **R1** † Every roster change raises the generation, guarded by the version of `cluster`, so a
-//! generation has at most one successor. Only F2 adds servers. No change waits for gossip
+//! generation has at most one successor. Only F2 and F4 add servers. No change waits for gossip
 //! convergence, so an unreachable member blocks neither joining nor leaving. An `Exiting` server is
 //! removed by the leader or by itself, whichever writes first, because the leader may be dead.
 //! Every change is also guarded by `singleton`, whose key contains the cluster's id: after a repair
@@ -36,6 +36,7 @@ use crate::cluster::reachability::connectivity::Peers;
 use crate::cluster::reachability::topology::Update;
 use crate::cluster::singleton::succession::is_alive;
 use crate::cluster::state::{Purpose, RosterOp, State};
+use crate::cluster::turns;
 use crate::gossip::Status;
 use crate::identity::Identity;
 use crate::planted::planted;
@@ -156,7 +157,7 @@ impl RosterKeeper {
         let older = leaders(state, roster, peers);
         let older: Vec<_> = older.take_while(|member| **member != state.me).collect();
         planted!(LeaderAloneLists if !older.is_empty() => return None);
-        let turn = ADMISSION_DELAY.saturating_mul(u32::try_from(older.len()).unwrap_or(u32::MAX));
+        let turn = turns::wait(ADMISSION_DELAY, older.len());
         let now = state.now;
         let unreachable_after = state.times().unreachable_after();
         let me = &state.me;

@@ -11,11 +11,21 @@
 //! (20 s). It skips `seed-node-timeout` if all other seed nodes report that they know of no
 //! cluster.
 //!
-//! **F4** If the record exists and no member answers, a server may bootstrap again once it has seen
-//! the holder's store heartbeat unchanged for `rebootstrap-after` (10 s). Seed nodes take turns as
-//! in F3, and then any other server may. One transaction replaces the roster with the writer (same
-//! id and secret, next generation), takes the singleton (next epoch) and advances the store
-//! heartbeat. † It is guarded by `cluster`, `singleton` and `pulse`.
+//! **F4** If the record exists and the holder's store heartbeat has stalled, any server may bootstrap
+//! again. A member's offer of admission prevents that for `unreachable-after`, but not beyond the
+//! longer stall below. One transaction writes the next generation (same id and secret), takes the
+//! singleton (next epoch) and advances the store heartbeat. † It is guarded by `cluster`, `singleton`
+//! and `pulse`.
+//!
+//! | the members | the stall lasts | the next roster has |
+//! | --- | --- | --- |
+//! | seem dead: each address refuses connections, or has another incarnation | `rebootstrap-after` (10 s) | the members and the writer |
+//! | may be alive | as long as a member waits before it downs others (27 s) | only the writer |
+//!
+//! In the first case the writer downs nobody, since a firewall may refuse connections too. It is then
+//! a member, and R4 treats the others as the other side of any partition. A host that is off refuses
+//! nothing, so its member may be alive. In both cases a server first waits one `candidate-delay` for
+//! each earlier seed node that it is connected to, up to five.
 //!
 //! Only time in which the store responded counts, since an outage also stops the store heartbeat.
 //! An outage suspends the wait without restarting it. After the outage, the holder gets
@@ -26,8 +36,10 @@
 //! the last server left gracefully, or if it holds only older incarnations of this server's
 //! address.
 
+use crate::cluster::downing::roster::{free_slots, replaces};
 use crate::cluster::state::State;
-use crate::identity::{Address, ClusterId};
+use crate::cluster::turns;
+use crate::identity::{Address, ClusterId, Identity};
 use crate::planted::planted;
 use crate::records::Rest;
 use crate::records::cluster::{ClusterRecord, Generation, Roster, Secret};
@@ -68,35 +80,88 @@ pub(super) fn bootstrap_turn(
     } else {
         state.times().seed_node_timeout
     };
-    Some(started.after(wait.saturating_add(delay(state, position))))
+    let before = u32::try_from(position).unwrap_or(u32::MAX);
+    let delay = state.times().bootstrap_delay().saturating_mul(before);
+    Some(started.after(wait.saturating_add(delay)))
 }
 
-/// F4: when this server may replace a cluster whose store heartbeat has stalled; `None` without the
+/// What a bootstrap of an existing cluster does with its members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Members {
+    Kept,
+    Downed,
+}
+
+/// What a starting server knows of the other servers from its connections.
+#[derive(Clone, Copy)]
+pub(super) struct Evidence<'a> {
+    pub(super) connected: &'a BTreeSet<Identity>,
+    /// The addresses whose last dial was refused.
+    pub(super) refused: &'a BTreeSet<Address>,
+}
+
+impl Evidence<'_> {
+    /// F4: members that all seem dead are kept, if the roster has room for this server.
+    pub(super) fn members(self, state: &State) -> Members {
+        let seems_dead = |member: &Identity| {
+            member.address == state.me.address
+                || self.refused.contains(&member.address)
+                || (self.is_connected(&member.address) && !self.connected.contains(member))
+        };
+        let fits = |roster| free_slots(state, roster) > 0 || replaces(roster, &state.me);
+        if state.members().iter().all(seems_dead) && state.roster().is_some_and(fits) {
+            Members::Kept
+        } else {
+            Members::Downed
+        }
+    }
+
+    /// F4: the wait for earlier seed nodes. A server that is no seed node comes after all of them.
+    fn turn(self, state: &State) -> Duration {
+        let seeds = state.config.get().seeds.iter();
+        let earlier = seeds.take_while(|seed| **seed != state.me.address);
+        planted!(RebootstrapByPosition => return state.times().bootstrap_delay()
+            .saturating_mul(u32::try_from(earlier.count()).unwrap_or(u32::MAX)));
+        let ahead = earlier.filter(|seed| self.is_connected(seed)).count();
+        turns::wait(state.times().candidate_delay(), ahead)
+    }
+
+    fn is_connected(self, address: &Address) -> bool {
+        self.connected.iter().any(|peer| peer.address == *address)
+    }
+}
+
+/// F4: when this server may bootstrap a cluster whose store heartbeat has stalled; `None` without the
 /// store.
 ///
-/// The stall must last `rebootstrap-after` (10 s) by our own clock. Then the seed nodes take turns,
-/// followed by any other server. Outages do not count, since the holder cannot write in them, and
-/// after each it gets `rebootstrap-after` to reconnect. If outages follow each other faster than that,
-/// it finally gets only the time for one write.
-pub(super) fn rebootstrap_turn(state: &State, started: Time) -> Option<Time> {
+/// The stall is measured by our own clock. Outages do not count, since the holder cannot write in
+/// them, and after each it gets `rebootstrap-after` to reconnect. If outages follow each other faster
+/// than that, it finally gets only the time for one write.
+pub(super) fn rebootstrap_turn(
+    state: &State,
+    started: Time,
+    evidence: Evidence<'_>,
+) -> Option<Time> {
     if !state.store.is_reachable() {
         return None;
     }
     let times = state.times();
-    let stall = times.rebootstrap_after();
+    let reconnect = times.rebootstrap_after();
+    let stall = match evidence.members(state) {
+        Members::Kept => reconnect,
+        Members::Downed => times.partition_timeout().max(reconnect),
+    };
+    planted!(OutsiderDownsEarly => let stall = reconnect);
     planted!(RefoundIgnoresPulse => return Some(started.after(stall)));
     let store_back = state.store.reachable_since();
     let stalled = state
         .store
         .reaches_uptime(state.records.store_heartbeat_uptime);
     planted!(OutageRestartsTurn => let stalled = stalled.max(store_back));
-    planted!(RefoundTooSoon => return Some(stalled.after(stall / 8)));
-    let seeds = &state.config.get().seeds;
-    let position = seeds.iter().position(|seed| *seed == state.me.address);
-    let delay = delay(state, position.unwrap_or(seeds.len()));
-    let earliest = stalled.after(stall.saturating_add(delay));
-    let latest = earliest.after(stall.saturating_mul(RESTARTS_MAX));
-    let turn = store_back.after(stall).clamp(earliest, latest);
+    planted!(RefoundTooSoon => return Some(stalled.after(reconnect / 8)));
+    let earliest = stalled.after(stall.saturating_add(evidence.turn(state)));
+    let latest = earliest.after(reconnect.saturating_mul(RESTARTS_MAX));
+    let turn = store_back.after(reconnect).clamp(earliest, latest);
     let one_write = times
         .store_heartbeat_interval()
         .saturating_add(times.store_timeout());
@@ -133,15 +198,19 @@ pub(super) fn bootstrap(state: &mut State, founding: &Founding) -> Transaction {
         .create(layout.split(), encode(&SplitRecord::default()))
 }
 
-/// F4, F5: makes this server the only member and the holder of the existing cluster. The guard on the
+/// F4, F5: makes this server a member and the holder of the existing cluster. The guard on the
 /// store heartbeat fails if the holder is alive after all. `None` until the records are read.
-pub(super) fn rebootstrap(state: &mut State) -> Option<Transaction> {
+pub(super) fn rebootstrap(state: &mut State, members: Members) -> Option<Transaction> {
     let layout = state.layout()?;
     let mut cluster = state.records.cluster.clone()?;
     let mut singleton = state.records.singleton.clone()?;
     let stalled = state.records.store_heartbeat?;
     let epoch = singleton.value.epoch.next();
-    cluster.value.roster = alone(state, state.generation().next());
+    let me = std::slice::from_ref(&state.me);
+    cluster.value.roster = match members {
+        Members::Kept => cluster.value.roster.joined_by(me),
+        Members::Downed => alone(state, state.generation().next()),
+    };
     singleton.value.epoch = epoch;
     singleton.value.holder = state.me.clone();
     let first = state.store_heartbeat_record(epoch, 0);
@@ -164,10 +233,4 @@ fn alone(state: &State, generation: Generation) -> Roster {
         generation,
         listed: vec![state.me.clone()],
     }
-}
-
-/// One `bootstrap-delay` for each seed node before this position.
-fn delay(state: &State, position: usize) -> Duration {
-    let before = u32::try_from(position).unwrap_or(u32::MAX);
-    state.times().bootstrap_delay().saturating_mul(before)
 }

@@ -14,7 +14,8 @@
 //! **F1** A starting server reads `cluster`, and contacts the seed nodes and the roster's addresses
 //! every second. Once a member sends `ContactAck`, the server sends `Join`. It also sends that to
 //! members that answered `ContactNack`, because they must exchange heartbeats with it (F2). If it
-//! is not admitted within 10 s, it starts again as a new incarnation.
+//! is not admitted within 10 s, it starts again as a new incarnation at the next store heartbeat, or
+//! if it lacks the store. So it never does while it waits to bootstrap (F4).
 //!
 //! Each connection starts with a handshake. It carries the cluster's name, the protocol version and
 //! the store's id and, once a cluster exists, its id and a proof of its secret.
@@ -26,6 +27,7 @@
 use super::has_ended;
 use crate::cluster::state::State;
 use crate::identity::{Address, Identity};
+use crate::input::LinkEvent;
 use crate::once::Once;
 use crate::time::Time;
 use crate::wire::{Message, NackReason};
@@ -43,6 +45,13 @@ pub(crate) struct Contacts {
     members: BTreeMap<Identity, Answer>,
     /// The servers that know of no cluster.
     uninitialised: BTreeSet<Address>,
+    /// The rounds since a member last answered that it can admit us. Time would also count a pause of
+    /// this server, in which it has asked nobody.
+    rounds_without_offer: u32,
+    /// The rounds since the holder's store heartbeat last advanced.
+    stalled_rounds: u32,
+    /// The addresses whose last dial was refused.
+    refused: BTreeSet<Address>,
     warned: Once<Address, 64>,
 }
 
@@ -75,6 +84,7 @@ impl Contacts {
     pub(super) fn on_ack(&mut self, state: &mut State, from: &Identity, seeds: &str) {
         self.compare_seeds(state, from, seeds);
         self.members.insert(from.clone(), Answer::CanAdmit);
+        self.rounds_without_offer = 0;
     }
 
     pub(crate) fn on_nack(
@@ -98,24 +108,44 @@ impl Contacts {
         }
     }
 
-    /// Contacts a peer as soon as its connection is up.
-    pub(crate) fn on_connected(&self, state: &mut State, peer: &Identity) {
-        if !has_ended(state) && addresses(state).any(|address| *address == peer.address) {
-            send_contact(state, peer);
+    /// Notes what a dial has shown, and contacts a peer as soon as its connection is up.
+    pub(crate) fn on_link(&mut self, state: &mut State, event: &LinkEvent) {
+        if has_ended(state) {
+            return;
+        }
+        match event {
+            LinkEvent::Up { peer } => {
+                self.refused.remove(&peer.address);
+                contact(state, peer);
+            }
+            LinkEvent::Down { peer } => self.forget(peer),
+            LinkEvent::Refused { address } => {
+                self.refused.insert(address.clone());
+            }
+            LinkEvent::Silent { address } | LinkEvent::Rejected { address, .. } => {
+                self.refused.remove(address);
+            }
         }
     }
 
     /// Forgets a peer's answer.
-    pub(crate) fn forget(&mut self, peer: &Identity) {
+    fn forget(&mut self, peer: &Identity) {
         self.members.remove(peer);
         self.uninitialised.remove(&peer.address);
     }
 
     /// Begins a round.
     pub(super) fn send_contacts(&mut self, state: &mut State, connected: &BTreeSet<Identity>) {
+        self.stalled_rounds = match self.last_round {
+            Some(last) if state.records.store_heartbeat_at <= last => {
+                self.stalled_rounds.saturating_add(1)
+            }
+            Some(_) | None => 0,
+        };
         self.last_round = Some(state.now);
+        self.rounds_without_offer = self.rounds_without_offer.saturating_add(1);
         for peer in connected {
-            self.on_connected(state, peer);
+            contact(state, peer);
         }
     }
 
@@ -140,6 +170,25 @@ impl Contacts {
         self.members.values().any(|it| *it == Answer::CanAdmit)
     }
 
+    /// Whether a member that can admit us has said so lately. A connection across a partition may stay
+    /// up for much longer.
+    pub(super) fn has_recent_offer(&self, state: &State) -> bool {
+        // The latest round may not have been answered yet.
+        let unanswered = INTERVAL.saturating_mul(self.rounds_without_offer.saturating_sub(1));
+        self.any_can_admit() && unanswered < state.times().unreachable_after()
+    }
+
+    /// F4: whether an offer may still lead to an admission. Members that can read the store but not
+    /// write to it make offers for ever.
+    pub(super) fn has_credible_offer(&self, state: &State) -> bool {
+        let stall = INTERVAL.saturating_mul(self.stalled_rounds);
+        self.has_recent_offer(state) && stall < state.times().partition_timeout()
+    }
+
+    pub(super) const fn refused(&self) -> &BTreeSet<Address> {
+        &self.refused
+    }
+
     pub(super) const fn uninitialised(&self) -> &BTreeSet<Address> {
         &self.uninitialised
     }
@@ -162,9 +211,11 @@ pub(crate) fn addresses(state: &State) -> impl Iterator<Item = &Address> {
     all.filter(|address| **address != state.me.address)
 }
 
-fn send_contact(state: &mut State, peer: &Identity) {
-    let seeds = state.seeds.clone();
-    state.outbox.send(peer, Message::Contact { seeds });
+fn contact(state: &mut State, peer: &Identity) {
+    if addresses(state).any(|address| *address == peer.address) {
+        let seeds = state.seeds.clone();
+        state.outbox.send(peer, Message::Contact { seeds });
+    }
 }
 
 fn reason_to_refuse(state: &State, reachable: &BTreeSet<Identity>) -> Option<NackReason> {

@@ -6,10 +6,10 @@
 //! |---|---|---|
 //! | `Contacting` | the store has a cluster, and a member can admit us | `Joining` (F1) |
 //! | `Contacting` | the store has no cluster, and it is this seed node's turn | `Bootstrapping` (F3) |
-//! | `Contacting`, `Joining` | no member can admit us, the store heartbeat has stalled, and it is our turn | `Bootstrapping` (F4) |
+//! | `Contacting`, `Joining` | the store heartbeat has stalled, no member's offer counts, and it is our turn | `Bootstrapping` (F4) |
 //! | `Contacting`, `Joining` | the roster has no member at another address | `Bootstrapping` at once (F5) |
 //! | `Joining` | a later generation without us is read, or a member refuses us for one | a new incarnation (F2) |
-//! | `Joining` | `join-retry` (10 s) is over, and a member can admit us | a new incarnation (F1) |
+//! | `Joining` | after `join-retry` (10 s) a store heartbeat or the store's loss, and a member offers to admit us | a new incarnation (F1) |
 //! | `Bootstrapping` | committed | a member, and the holder |
 //! | `Bootstrapping` | any other outcome | the phase before, which pauses for 1 s |
 //! | `Contacting`, `Joining` | a generation that our bootstrap may have created, or a later one, is read without us | a new incarnation (F2) |
@@ -41,6 +41,7 @@ use crate::records::cluster::Generation;
 use crate::store::transaction::{CommitOutcome, Transaction};
 use crate::time::Time;
 use crate::wire::Message;
+use bootstrap::Evidence;
 use contacts::Contacts;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -173,7 +174,7 @@ impl Join {
             "F2: a member never joins or bootstraps again"
         );
         if state.records.cluster.is_some() {
-            return self.enter_cluster(state);
+            return self.enter_cluster(state, connected);
         }
         if self.bootstrap_turn(state).is_some_and(|at| state.now >= at) {
             let transaction = bootstrap::bootstrap(state, &self.founding);
@@ -182,7 +183,7 @@ impl Join {
         JoinStep::Continue
     }
 
-    pub(crate) fn deadline(&self, state: &State) -> Option<Time> {
+    pub(crate) fn deadline(&self, state: &State, connected: &BTreeSet<Identity>) -> Option<Time> {
         if has_ended(state) {
             return None;
         }
@@ -191,27 +192,27 @@ impl Join {
             None
         } else if state.records.cluster.is_none() {
             self.bootstrap_turn(state)
-        } else if self.contacts.any_can_admit() {
-            self.phase.request().map(|request| request.timeout(state))
         } else {
             // Without the singleton's records nothing can be bootstrapped again; their read wakes us.
             let records = &state.records;
             let has_records = records.singleton.is_some() && records.store_heartbeat.is_some();
-            bootstrap::rebootstrap_turn(state, self.started).filter(|_| has_records)
+            self.rebootstrap_turn(state, connected)
+                .filter(|_| has_records)
         };
         Some(next_phase.map_or(next_round, |at| at.max(self.retry_at).min(next_round)))
     }
 
     /// The step when the store has a cluster that we are not in.
-    fn enter_cluster(&mut self, state: &mut State) -> JoinStep {
+    fn enter_cluster(&mut self, state: &mut State, connected: &BTreeSet<Identity>) -> JoinStep {
         match self.phase {
             Phase::Joining(request) if state.generation() > request.generation => {
                 planted!(JoinKeepsIncarnation => self.phase = Phase::Contacting);
                 planted!(JoinKeepsIncarnation => return JoinStep::Continue);
                 return JoinStep::Reincarnate;
             }
-            Phase::Contacting | Phase::Joining(_) if self.may_rebootstrap(state) => {
-                if let Some(transaction) = bootstrap::rebootstrap(state) {
+            Phase::Contacting | Phase::Joining(_) if self.may_rebootstrap(state, connected) => {
+                let members = self.evidence(connected).members(state);
+                if let Some(transaction) = bootstrap::rebootstrap(state, members) {
                     self.commit(state, transaction, JoinOp::Rebootstrap);
                 }
             }
@@ -223,7 +224,7 @@ impl Join {
                 self.send_joins(state);
             }
             Phase::Joining(request)
-                if self.contacts.any_can_admit() && state.now >= request.timeout(state) =>
+                if self.contacts.has_recent_offer(state) && request.has_timed_out(state) =>
             {
                 return JoinStep::Reincarnate;
             }
@@ -241,12 +242,25 @@ impl Join {
         bootstrap::bootstrap_turn(state, self.started, self.contacts.uninitialised())
     }
 
+    const fn evidence<'a>(&'a self, connected: &'a BTreeSet<Identity>) -> Evidence<'a> {
+        let refused = self.contacts.refused();
+        Evidence { connected, refused }
+    }
+
+    /// F4; `None` while a member offers to admit us.
+    fn rebootstrap_turn(&self, state: &State, connected: &BTreeSet<Identity>) -> Option<Time> {
+        if self.contacts.has_credible_offer(state) {
+            return None;
+        }
+        bootstrap::rebootstrap_turn(state, self.started, self.evidence(connected))
+    }
+
     /// F5 at once, F4 in our turn.
-    fn may_rebootstrap(&self, state: &State) -> bool {
+    fn may_rebootstrap(&self, state: &State, connected: &BTreeSet<Identity>) -> bool {
         let mut members = state.members().iter();
-        let turn = bootstrap::rebootstrap_turn(state, self.started);
+        let turn = self.rebootstrap_turn(state, connected);
         members.all(|member| member.address == state.me.address)
-            || (!self.contacts.any_can_admit() && turn.is_some_and(|at| state.now >= at))
+            || turn.is_some_and(|at| state.now >= at)
     }
 
     fn commit(&mut self, state: &mut State, transaction: Transaction, op: JoinOp) {
@@ -299,8 +313,14 @@ impl Phase {
 }
 
 impl Request {
-    fn timeout(self, state: &State) -> Time {
-        self.first_sent.after(state.times().join_retry)
+    /// F1: a store heartbeat shows that there still is a cluster to ask again. Without the store, we may
+    /// have been admitted unknowingly, and would keep out other joiners, which must reach every member.
+    fn has_timed_out(self, state: &State) -> bool {
+        let evidence_at = match state.store.is_reachable() {
+            true => state.records.store_heartbeat_at,
+            false => state.now,
+        };
+        evidence_at >= self.first_sent.after(state.times().join_retry)
     }
 }
 

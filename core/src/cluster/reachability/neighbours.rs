@@ -5,16 +5,15 @@ use super::ring::neighbours;
 use crate::identity::Identity;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// This many candidates get the holder's heartbeats at the fast interval, and only they challenge
-/// it for missing heartbeats (S5).
+/// This many of the oldest members are the holder's neighbours, wherever they are on the ring (S5).
 const CANDIDATES: usize = 5;
 
 /// The pairs that exchange heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Neighbours {
     of: BTreeMap<Identity, BTreeSet<Identity>>,
-    /// Whether the holder must send us fast heartbeats (S5).
-    is_first_candidate: bool,
+    /// Whether the holder is our neighbour, and so must send us fast heartbeats (S5).
+    has_holder: bool,
 }
 
 impl Neighbours {
@@ -29,8 +28,6 @@ impl Neighbours {
         let members: BTreeSet<Identity> = in_roster.iter().cloned().collect();
         let ring = |member: &Identity| (member.clone(), neighbours(member, &members, monitored_by));
         let mut of: BTreeMap<_, _> = in_roster.iter().map(ring).collect();
-        let is_first_candidate = holder
-            .is_some_and(|holder| first_candidates(in_roster, holder).any(|member| member == me));
         if let Some(holder) = holder.filter(|holder| members.contains(*holder)) {
             for candidate in first_candidates(in_roster, holder) {
                 of.entry(holder.clone())
@@ -44,10 +41,8 @@ impl Neighbours {
         if !members.contains(me) {
             of.insert(me.clone(), members);
         }
-        Self {
-            of,
-            is_first_candidate,
-        }
+        let has_holder = holder.is_some_and(|holder| of[me].contains(holder));
+        Self { of, has_holder }
     }
 
     /// The servers with which `member` exchanges heartbeats.
@@ -56,8 +51,8 @@ impl Neighbours {
     }
 
     /// Whether the holder must send us fast heartbeats.
-    pub(crate) const fn is_first_candidate(&self) -> bool {
-        self.is_first_candidate
+    pub(crate) const fn has_holder(&self) -> bool {
+        self.has_holder
     }
 
     /// Whether some pairs are not neighbours.
@@ -73,9 +68,8 @@ impl Neighbours {
     }
 }
 
-/// The members to which the holder must send fast heartbeats: its first candidates by age (S5). Its
-/// neighbours on the ring get them at the same interval.
-pub(crate) fn first_candidates<'a>(
+/// The oldest members other than the holder.
+fn first_candidates<'a>(
     in_roster: &'a [Identity],
     holder: &'a Identity,
 ) -> impl Iterator<Item = &'a Identity> {

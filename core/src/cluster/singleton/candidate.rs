@@ -23,8 +23,8 @@
 //! **S5** *Silence.* After `challenge-after` (700 ms) without the holder's heartbeat, a server
 //! writes `challenge`, † guarded by `singleton` and `pulse`. The holder must advance its store
 //! heartbeat for every change of `challenge` that it reads. After `challenge-timeout` the
-//! challenger takes over, † guarded by that same version of `pulse`. Only the five oldest other
-//! servers challenge on silence, each at most once in `challenge-interval` (1 s).
+//! challenger takes over, † guarded by that same version of `pulse`. Only the holder's neighbours
+//! (R3) challenge on silence, each at most once in `challenge-interval` (1 s).
 //!
 //! A server whose own timers fire 250 ms late was paused, and does not count that time as the
 //! silence of others. After a pause of a second or more it restarts its timers, and downs nobody
@@ -41,7 +41,6 @@
 use super::succession::turn;
 use super::{RETRY, commit_move};
 use crate::cluster::reachability::connectivity::Peers;
-use crate::cluster::reachability::neighbours::first_candidates;
 use crate::cluster::state::{Purpose, SingletonOp, State};
 use crate::output::{ClusterEvent, TakenBy};
 use crate::planted::planted;
@@ -312,17 +311,12 @@ impl Candidate {
 impl Evidence {
     /// When the holder becomes suspect, unless something is observed before. That is the first of:
     ///
-    /// - silent: no heartbeat for `challenge-after` (700 ms), at the five oldest candidates (S5);
+    /// - silent: no heartbeat for `challenge-after` (700 ms), at its neighbours (S5);
     /// - hung: no store heartbeat for `hung-after` (5 s), whatever its heartbeats say (S6);
     /// - vacant: its heartbeats say that it has lost the store (S7).
     fn suspected_at(&self, state: &State, peers: Peers<'_>) -> Time {
         let times = state.times();
-        let expects_heartbeats = peers.neighbours.is_first_candidate();
-        debug_assert_eq!(
-            expects_heartbeats,
-            is_first_candidate(state),
-            "neighbours of another roster"
-        );
+        let expects_heartbeats = peers.neighbours.has_holder();
         let silent_since = self.last_heartbeat.max(self.watched_since);
         let silent = expects_heartbeats.then(|| silent_since.after(times.challenge_after()));
 
@@ -343,10 +337,4 @@ impl Evidence {
 
         [silent, vacant].into_iter().flatten().fold(hung, Time::min)
     }
-}
-
-/// Recomputes `Neighbours::is_first_candidate` from the current roster and holder.
-fn is_first_candidate(state: &State) -> bool {
-    let is_among = |holder| first_candidates(state.members(), holder).any(|it| *it == state.me);
-    state.holder().is_some_and(is_among)
 }

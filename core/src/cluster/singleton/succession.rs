@@ -3,11 +3,12 @@
 //! # Rules
 //!
 //! **S8** The candidates are the live members that have the store, ordered by age. Before it acts
-//! on a suspicion or a proof, a candidate waits for `candidate-delay` (150 ms) for each older one.
-//! A `Leaving` server is a candidate only if there is no other, and an `Exiting` one never is.
+//! on a suspicion or a proof, a candidate waits for `candidate-delay` (150 ms) for each older one,
+//! up to five. A `Leaving` server is a candidate only if there is no other, and an `Exiting` one never is.
 
 use crate::cluster::reachability::connectivity::Peers;
 use crate::cluster::state::State;
+use crate::cluster::turns;
 use crate::gossip::Status;
 use crate::identity::Identity;
 use crate::planted::planted;
@@ -31,13 +32,11 @@ pub(super) fn candidates<'a>(
     able.filter(move |member| !somebody_stays || stays(member))
 }
 
-/// S8: how long this server waits, one `candidate-delay` for each older candidate. `None` if it is
-/// not a candidate.
+/// S8: how long this server waits for older candidates. `None` if it is not a candidate.
 pub(super) fn turn(state: &State, peers: Peers<'_>) -> Option<Duration> {
     let older = candidates(state, peers).position(|member| *member == state.me)?;
-    let older = u32::try_from(older).unwrap_or(u32::MAX);
     planted!(CandidatesAtOnce => let older = 0);
-    Some(state.times().candidate_delay().saturating_mul(older))
+    Some(turns::wait(state.times().candidate_delay(), older))
 }
 
 /// Whether a member is alive and has the store. Only heartbeats report access to the store, so a

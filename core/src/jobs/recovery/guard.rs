@@ -26,7 +26,7 @@
 //! the store if the roster is not empty, and a context is starting or has both unfinished jobs and
 //! a restart policy. It then waits for a heartbeat of the holder or of those contexts' drivers.
 //! When their leases have expired without one, it repairs as in F12. If the roster has other
-//! members, it gives them 60 s to start, and 20 s for the turn of each.
+//! members, it gives them 60 s to start, and each 20 s more to bootstrap.
 //!
 //! `history` also names PostgreSQL's system identifier and timeline. A running server that sees
 //! them change notes it there. If none has, the next server to start warns.
@@ -60,7 +60,7 @@ const TAKE_OVERS_MAX: u32 = 12;
 /// The time in which a server that has lived through a failover notes the new timeline.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// After an outage of all hosts, another member may remember the site. They get this long to start,
-/// and each this long for its turn to bootstrap (F4).
+/// and each this long to bootstrap, since older releases take turns of that length (F4).
 const PEERS_START_TIMEOUT: Duration = Duration::from_secs(60);
 const PEER_TURN: Duration = Duration::from_secs(20);
 /// How long operators are warned that commits may have been lost.

@@ -84,6 +84,7 @@ impl Cluster {
         };
         let mut steps = vec![
             Step::Rebootstrap,
+            Step::StepIn,
             Step::Announce,
             Step::Challenge,
             Step::TakeFromDead,

@@ -24,7 +24,7 @@ impl Kind {
     pub(crate) const fn of(step: &Step) -> Self {
         match step {
             Step::Bootstrap => Self::Bootstrap,
-            Step::Rebootstrap => Self::Rebootstrap,
+            Step::Rebootstrap | Step::StepIn => Self::Rebootstrap,
             Step::Admit(_) => Self::Admit,
             Step::Remove(_) => Self::Remove,
             Step::RemoveUnlessAnswered(_) => Self::RemoveUnlessAnswered,

@@ -3,5 +3,6 @@
 pub(super) mod justified_downing;
 pub(super) mod lasting_service;
 pub(super) mod no_split_brain;
+pub(super) mod outsiders_wait;
 pub(super) mod rightful_survivors;
 pub(super) mod someone_survives;

@@ -3,7 +3,7 @@
 //! | check | assumes |
 //! | --- | --- |
 //! | every request of a modest user is served | no fault has begun; no flood fills their context |
-//! | none of their writes is refused before `operation-timeout` | the only faults are outages of the whole store, and crashes |
+//! | none of their writes is refused before the shortest `operation-timeout` of a server | the only faults are outages of the whole store, and crashes |
 //!
 //! Rules A3 to A5.
 
@@ -14,6 +14,7 @@ use crate::oracle::{CheckResult, Oracle};
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::FaultKind;
 use crate::trace::observation::{LoadOutcome, Observation, TaskObservation};
+use doyen_core::config::Times;
 use doyen_core::time::Time;
 use std::time::Duration;
 
@@ -71,7 +72,7 @@ impl Oracle for FairGoodput {
         );
         let is_refused_early = outcome == LoadOutcome::Refused
             && load.ask != LoadRequest::ReadContext
-            && waited < facts.times.operation_timeout();
+            && waited < facts.truth.shortest(Times::operation_timeout);
         ensure!(
             NAME,
             at,

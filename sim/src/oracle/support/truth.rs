@@ -1,7 +1,7 @@
 //! What was really the case for the servers, whatever they observed: broken links, store outages and
 //! stalls, each with its times.
 
-use super::envelope::Classes;
+use super::envelope::{CLOCK, Classes, NET, STORE};
 use super::facts::Facts;
 use crate::schedule::fairness;
 use crate::schedule::load::CAPACITY;
@@ -55,10 +55,14 @@ impl Period {
 pub(crate) struct GroundTruth {
     servers: usize,
     periods: BTreeMap<Failure, Vec<Period>>,
+    /// When a failure of a server last began or ended.
+    changed: Time,
     /// The servers that have settings of their own, by name.
     pub(crate) with_own_settings: BTreeSet<String>,
     /// Of each time, the longest that any server has.
     pub(crate) slowest: Times,
+    /// The times of each server.
+    times: Vec<Times>,
     /// The store has a capacity or a distance, so operations may be slow without any fault.
     pub(crate) store_queues: bool,
 }
@@ -72,11 +76,18 @@ impl GroundTruth {
         Self {
             servers: schedule.servers.len(),
             periods: BTreeMap::new(),
+            changed: Time::ZERO,
             with_own_settings: differing.map(|server| server.name.clone()).collect(),
             slowest: fairness::slowest(schedule),
+            times: fairness::times_of_servers(schedule).collect(),
             store_queues: schedule.rest.contains_key(CAPACITY)
                 || !schedule.longest_round_trip().is_zero(),
         }
+    }
+
+    /// The shortest value that any server has for a time.
+    pub(crate) fn shortest(&self, time: impl Fn(&Times) -> Duration) -> Duration {
+        self.times.iter().map(time).min().unwrap_or_default()
     }
 
     /// Records what `Sink::connectivity` reports. Servers are the first nodes.
@@ -109,8 +120,17 @@ impl GroundTruth {
                 };
                 self.periods.entry(failure).or_default().push(period);
             }
-            _ => {}
+            _ => return,
         }
+        let (Failure::Link(node, _) | Failure::Store(node) | Failure::Stall(node)) = failure;
+        if usize::from(node.0) < self.servers {
+            self.changed = at;
+        }
+    }
+
+    /// When a failure of a server last began or ended.
+    pub(crate) const fn last_change(&self) -> Time {
+        self.changed
     }
 
     /// The periods of a failure that touch the time from `from` to `until`, in order.
@@ -157,6 +177,12 @@ pub(crate) fn pairs(servers: &[NodeId]) -> impl Iterator<Item = (NodeId, NodeId)
     servers
         .iter()
         .flat_map(move |a| servers.iter().map(move |b| (*a, *b)))
+}
+
+/// Whether `node` has had a slow or lossy link or store, or a wrong clock, since `from`. Under these no
+/// bound on time can hold, so they are the limits of the model.
+pub(crate) fn is_outside_model(facts: &Facts, node: NodeId, from: Time) -> bool {
+    facts.truth.store_queues || is_degraded(facts, node, NET | CLOCK | STORE, from, facts.at)
 }
 
 /// Whether a fault of these classes that is no [`Failure`] affected `node` between two times: a slow

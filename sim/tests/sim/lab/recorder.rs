@@ -236,7 +236,7 @@ fn change_header(bytes: &[u8], change: impl FnOnce(&mut Value)) -> Vec<u8> {
 /// never `released-recordings` beside it:
 ///
 /// ```sh
-/// UPDATE_GOLDEN=1 cargo xtask test --without-spark -- recorder::golden_recordings_match
+/// UPDATE_GOLDEN=1 cargo xtask test --without-spark -- recorder::failover_replays_without_secrets
 /// cargo xtask sim replay sim/tests/lab/recordings > sim/tests/lab/recordings/decisions.txt
 /// ```
 #[test]

@@ -7,10 +7,10 @@
 //! | only a leaving holder hands over (S3) | nothing |
 //! | a take-over rests on proof of death or an unanswered challenge (S4, S5, S7) | nothing |
 //! | a challenge rests on silence, a stalled store heartbeat or the holder's vacancy (S5 to S7) | equal settings |
-//! | a candidate waits for older candidates (S8) | the same; all pairs exchange heartbeats |
+//! | a candidate waits for up to five older candidates (S8) | the same; all pairs exchange heartbeats |
 //! | a challenger waits `challenge-timeout` (S5) | accurate clocks |
 //! | and three times as long as writing the challenge took (S5) | equal settings |
-//! | a new bootstrap waits for a stalled store heartbeat and its turn (F4), unless it is alone (F5) | accurate clocks |
+//! | a new bootstrap waits for a stalled store heartbeat (F4), unless it is alone (F5) | accurate clocks |
 //! | a store outage does not count as time in which the store heartbeat stalled | as above |
 //! | a running holder with the store keeps the singleton while it is a member (S1) | no rejecting firewall; the challenger's clock is accurate |
 
@@ -243,7 +243,7 @@ impl JustifiedTakeover {
         let older = members
             .iter()
             .take_while(|member| **member != process.identity);
-        let older = u32::try_from(older.filter(is_available).count()).unwrap_or_default();
+        let older = u32::try_from(older.filter(is_available).take(5).count()).unwrap_or_default();
         percent(facts.times.candidate_delay().saturating_mul(older), 90)
     }
 
@@ -379,18 +379,8 @@ impl JustifiedTakeover {
         }
         let name = facts.name(by);
         let process = facts.process(by.incarnation);
-        let seeds = facts.seeds.get(&name);
-        let turn = seeds.map_or(0, |seeds| {
-            seeds
-                .iter()
-                .position(|seed| *seed == name)
-                .unwrap_or(seeds.len())
-        });
-        let turn = u32::try_from(turn).unwrap_or(u32::MAX);
         let times = &facts.times;
-        let wait = times
-            .rebootstrap_after()
-            .saturating_add(times.bootstrap_delay().saturating_mul(turn));
+        let wait = times.rebootstrap_after();
         let watched = process.map_or(Duration::MAX, |process| at.since(process.began));
         let knowledge = self.knowledge.get(&by.incarnation);
         let watched = watched.min(
@@ -420,7 +410,7 @@ impl JustifiedTakeover {
             watched >= percent(wait, 98),
             "founded too soon",
             "{name} bootstrapped the cluster again as generation {} after {watched:.3?} with the \
-             store, before its turn at {wait:.3?}",
+             store, before {wait:.3?}",
             new.generation
         );
         // This commit writes a store heartbeat itself, guarded by the version that was observed.

@@ -181,7 +181,10 @@ impl ModelConformance {
         sent: &Transaction,
     ) -> Result<Step, &'static str> {
         Ok(match (&sent.roster, sent.singleton) {
-            (Some(_), _) if !cache.roster.members.contains(&writer) => Step::Rebootstrap,
+            (Some(next), _) if !cache.roster.members.contains(&writer) => match *next.members {
+                [_] => Step::Rebootstrap,
+                _ => Step::StepIn,
+            },
             (Some(next), _) => self.roster_change(&cache.roster, next, sent)?,
             (_, Some(next)) if next.holder != writer => Step::HandOver(next.holder),
             (_, Some(_)) => self.take_over(writer, cache.singleton, sent)?,
