@@ -128,7 +128,10 @@ async fn launch_passes_arguments_but_no_secret() {
     })
     .await;
     let log = std::fs::read_to_string(host.folder.driver_log()).unwrap();
-    assert!(log.contains("driver --data-dir /"), "{log}");
+    assert!(
+        log.contains(r#"driver --set doyen.defaults="0.5" --data-dir /"#),
+        "{log}"
+    );
     assert!(
         log.contains("--intent 3 --cluster cluster --incarnation "),
         "{log}"

@@ -43,7 +43,11 @@ pub(super) fn with_logins(folder: &Path) -> (World, [String; 2]) {
         access: Access::new(Some(logins.ok().unwrap()), None, Policy::default()),
         ..Extras::default()
     };
-    world.router = router_with(http, services, doyen_service::Extras::default());
+    let of_service = doyen_service::Extras {
+        logins: services.access.logins(),
+        ..doyen_service::Extras::default()
+    };
+    world.router = router_with(http, services, of_service);
     (world, [alice, bob])
 }
 

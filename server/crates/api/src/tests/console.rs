@@ -252,14 +252,18 @@ async fn sql_page_preselects_own_spark() {
     let folder = tempfile::tempdir().unwrap();
     let (world, [alice, bob]) = with_logins(folder.path());
     for (name, engine) in [("a", "process"), ("b", "application"), ("team", "spark")] {
-        world.put_context(&ContextRecord {
+        let record = ContextRecord {
             user: "alice".to_owned(),
             settings: json!({"doyen": {"engine": engine}}).to_string(),
             ..context(name, ContextState::Running)
-        });
+        };
+        world.put_context(&record);
+        world.put(world.layout.life(&record.id), "{}".into());
+        let shared =
+            json!({"context": record.id, "owner": "alice", "grants": {"users": {"bob": "use"}}});
+        world.put(world.layout.context_grants(&record.id), encode(&shared));
     }
     let send = async |line: &str, login: &str| world.send(line, &[login], Body::empty()).await.body;
-    send("POST /contexts/team/grants?user=bob&right=use", &alice).await;
     let offered = r#"<option value="team">"#;
     let page = send("GET /console/sql", &alice).await;
     let unsuitable = [r#"value="a""#, r#"value="b""#];
