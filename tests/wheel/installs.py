@@ -191,7 +191,8 @@ def main() -> None:
         wheels = folder / "wheels"
         subprocess.run([sys.executable, "-m", "venv", folder / "pip"], check=True)
         pip = [str(folder / "pip/bin/pip"), "wheel", "--quiet", "--wheel-dir", str(wheels)]
-        subprocess.run([*pip, f"{file}[spark]"], check=True)
+        # An older pip would need the package `wheel` in the environment.
+        subprocess.run([*pip, "--use-pep517", f"{file}[spark]"], check=True)
         (wheels / file.name).unlink()
         for way in arguments.way or WAYS:
             print(f"== {way}", flush=True)
