@@ -24,6 +24,8 @@ from pathlib import Path
 from typing import Any
 
 CHECKOUT = Path(__file__).resolve().parents[2]
+# An older pip refuses a URL without a host.
+CHECKOUT_URL = CHECKOUT.as_uri().replace("file://", "file://localhost", 1)
 TIMEOUT = 300
 # What pip and uv need to reach their index, and Spark to find Java.
 INHERITED = ("PIP_", "UV_", "SSL_CERT_", "JAVA_HOME", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
@@ -128,7 +130,7 @@ WAYS: dict[str, Callable[[User, Path], str | Path]] = {
     "uv": uv_tool,
     "user": pip_user,
     "checkout": lambda user, _: from_source(user, ".[spark]"),
-    "git": lambda user, _: from_source(user, f"doyen[spark] @ git+{CHECKOUT.as_uri()}"),
+    "git": lambda user, _: from_source(user, f"doyen[spark] @ git+{CHECKOUT_URL}"),
 }
 
 
