@@ -340,7 +340,7 @@ impl Admission {
 
     /// The time that the limit needs to open for a distant store. It does not count as a wait.
     fn grace(&self, now: Time) -> Duration {
-        if self.is_overloaded(now) || self.limit.is_congested(now) {
+        if self.is_overloaded(now) || self.limit.is_store_full(now) {
             return Duration::ZERO;
         }
         self.limit.distance().min(self.distance() * 2) * GRACE_ROUND_TRIPS

@@ -25,7 +25,7 @@
 //!
 //! Waiting requests then fill the seats over up to four baselines, not at once. The waits of A4 are
 //! up to twelve baselines longer, so that the limit has time to grow. They are not longer if the
-//! store is congested, the server has just refused a request, or the queue has been losing clients
+//! store is full (A10), the server has just refused a request, or the queue has been losing clients
 //! for twice that time.
 
 use super::limit::MIN;
