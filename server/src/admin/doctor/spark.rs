@@ -125,7 +125,7 @@ pub(super) async fn python(server: &Settings) -> Vec<Finding> {
     if let Some(driver) = environment::allowed().get(OF_DRIVER)
         && let Err(why) = first_line(Path::new(driver), &["-c", PYTHON_VERSION]).await
     {
-        let remedy = format!("unset {OF_DRIVER}, with which scripts would run");
+        let remedy = format!("unset {OF_DRIVER}: while it is set, that program runs all scripts");
         findings.push(Finding::warning("python", why, &remedy));
     }
     findings

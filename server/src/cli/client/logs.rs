@@ -112,7 +112,7 @@ pub(super) async fn accompany(client: &Client, id: &str, sink: Sink<'_>) -> Resu
 pub(super) fn not_shown(client: &Client, id: &str, error: Error) -> Result<Error, Error> {
     if let Error::Unavailable(why) = error {
         return Err(Error::Unavailable(format!(
-            "{why}\ndoyen: job {id} goes on; use `doyen logs -f` or `doyen wait`"
+            "{why}\ndoyen: job {id} may still run; when a server answers, use `doyen logs -f` or `doyen wait`"
         )));
     }
     client
