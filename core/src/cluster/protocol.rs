@@ -31,10 +31,10 @@ use crate::input::LinkEvent;
 use crate::once::Once;
 use crate::output::{ClusterEvent, StopReason};
 use crate::planted::planted;
-use crate::records::cluster::Generation;
+use crate::records::cluster::{Generation, Roster};
 use crate::time::Time;
 use crate::wire::{Beat, Message};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +54,8 @@ pub(super) struct Protocol {
     heartbeats: Heartbeats,
     gossiper: Gossiper,
     warned: Once<(Warning, Address), 64>,
+    /// For each address of the roster, the member that had it before.
+    predecessors: BTreeMap<Address, Identity>,
 }
 
 /// The warnings that are reported once for each address.
@@ -79,6 +81,7 @@ impl Protocol {
             heartbeats: Heartbeats::default(),
             gossiper: Gossiper::new(now),
             warned: Once::default(),
+            predecessors: BTreeMap::new(),
         }
     }
 
@@ -208,6 +211,7 @@ impl Protocol {
     /// Adopts the roster that was just read or written. Returns why to stop if it drops us (R6).
     pub(super) fn roster_changed(&mut self) -> Option<StopReason> {
         let roster = self.state.roster()?.clone();
+        self.note_predecessors(&roster);
         self.gossiper.dirty |= self.membership.adopt(&roster);
         self.forget_removed();
         self.links.roster_changed(&roster);
@@ -364,13 +368,20 @@ impl Protocol {
         }
     }
 
-    /// A replaced incarnation sends no heartbeats, unless two servers were given one address.
+    fn note_predecessors(&mut self, next: &Roster) {
+        let listed = self.membership.gossip().roster.listed.iter();
+        let removed = listed.filter(|member| !next.lists(member));
+        self.predecessors
+            .extend(removed.map(|member| (member.address.clone(), member.clone())));
+        self.predecessors
+            .retain(|address, _| next.listed.iter().any(|it| it.address == *address));
+    }
+
+    /// A replaced member sends no heartbeats, unless two servers were given one address. A joiner that
+    /// was refused does, until it has become its next incarnation.
     fn check_duplicate(&mut self, from: &Identity) {
         let address = &from.address;
-        let mut members = self.membership.members().keys();
-        let replaced = self.membership.gossip().tombstones.contains(from)
-            && members.any(|member| member.address == *address);
-        if replaced
+        if self.predecessors.get(address) == Some(from)
             && self
                 .warned
                 .is_new((Warning::DuplicateAddress, address.clone()))

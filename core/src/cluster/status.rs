@@ -54,10 +54,13 @@ fn not_ready(protocol: &Protocol, others_have_store: bool) -> Option<&'static st
         || members.len() > 1 && !members.iter().any(|member| reachable.contains(member));
     if state.leaving {
         Some("this server is leaving")
-    } else if state.records.cluster.is_none() {
+    } else if state.records.cluster.is_none() && state.records.read {
         Some(
-            "no cluster is known yet: the store has not been read, or no seed node has bootstrapped one",
+            "no cluster is known yet: start the first seed node of spark.jobserver.ha.masters, \
+             since each later one first waits for those before it",
         )
+    } else if state.records.cluster.is_none() {
+        Some("no cluster is known yet: the store has not been read")
     } else if !state.is_member() {
         Some("this server has not joined the cluster yet")
     } else if !state.has_store() && others_have_store {

@@ -206,6 +206,29 @@ fn f2_restart_is_no_duplicate() {
     assert_eq!(warnings(&world), [""; 0]);
 }
 
+/// A restarted server asks to join, another one is admitted first, and its heartbeat is still on the way.
+#[test]
+fn f2_refused_joiner_is_no_duplicate() {
+    let mut world = World::member(1, &[1, 2, 3], 1);
+    world.silence(&s(3));
+    let refused = reincarnated(3);
+    let version = String::new();
+    let generation = world.roster().unwrap().generation;
+    world.says(
+        &refused,
+        Message::Join {
+            generation,
+            version,
+        },
+    );
+    world.meets(&s(4));
+    asks_to_join(&mut world, &s(4), generation.0);
+    world.pass(secs(12));
+    world.meets(&refused);
+    world.pass(secs(2));
+    assert_eq!(warnings(&world), [""; 0]);
+}
+
 /// F2: the leader leaves while a server joins. The next leader admits it, in the successor of the
 /// roster without the old leader.
 #[test]

@@ -76,6 +76,33 @@ fn f4_old_offer_prevents_nothing() {
     assert_eq!(bootstraps_after(world, 27_000), [reincarnated(1)]);
 }
 
+/// The holder is silent throughout. Server 3 answers once between two outages, and maybe after them.
+#[test]
+fn f4_outages_of_a_member_do_not_add_up() {
+    for is_back in [false, true] {
+        let mut world = cut_off(1, &[2, 3]);
+        world.pass(secs(14));
+        link(&mut world, 3);
+        ack(&mut world, 3);
+        world.pass(secs(19));
+        if is_back {
+            ack(&mut world, 3);
+        }
+        let left = if is_back { 27_000 } else { 8_000 };
+        assert_eq!(bootstraps_after(world, left), [reincarnated(1)]);
+    }
+}
+
+#[test]
+fn f4_offer_of_a_dead_member_delays_nothing() {
+    let mut world = cut_off(1, &[2, 3]);
+    world.pass(secs(14));
+    link(&mut world, 3);
+    ack(&mut world, 3);
+    refuse(&mut world, &[3]);
+    assert_eq!(bootstraps_after(world, 13_000), [reincarnated(1)]);
+}
+
 #[test]
 fn f4_pause_does_not_age_an_offer() {
     let mut world = cut_off(1, &[2, 3]);
@@ -263,13 +290,13 @@ fn f4_storeless_member_is_kept_while_it_answers() {
         world.says(&s(3), Message::ContactNack { seeds, reason });
     }
     type Then = fn(&mut World);
-    let cases: [(u64, Then, bool); 4] = [
-        (9, |_| (), true),
-        (8, |_| (), false),
-        (9, |world| answers(world, NackReason::Leaving), false),
-        (9, |world| ack(world, 3), false),
+    let cases: [(u64, Then, u64); 4] = [
+        (9, |_| (), 10),
+        (8, |_| (), 27),
+        (9, |world| answers(world, NackReason::Leaving), 27),
+        (9, |world| ack(world, 3), 9 + 27),
     ];
-    for (seconds, then, is_kept) in cases {
+    for (seconds, then, at) in cases {
         let mut world = cut_off(1, &[2, 3]);
         refuse(&mut world, &[2]);
         link(&mut world, 3);
@@ -278,9 +305,9 @@ fn f4_storeless_member_is_kept_while_it_answers() {
             answers(&mut world, NackReason::Storeless);
         }
         then(&mut world);
-        let (at, members) = match is_kept {
-            true => (10, vec![s(2), s(3), reincarnated(1)]),
-            false => (27, vec![reincarnated(1)]),
+        let members = match at {
+            10 => vec![s(2), s(3), reincarnated(1)],
+            _ => vec![reincarnated(1)],
         };
         assert_eq!(bootstraps_after(world, (at - seconds) * 1_000), members);
     }

@@ -28,6 +28,9 @@
 //! is off refuses nothing, so its member may be alive. In both cases a server first waits one
 //! `candidate-delay` for each earlier seed node that it is connected to, up to five.
 //!
+//! The longer stall counts from the last offer of a member that has then fallen silent, if that is later
+//! than the last store heartbeat. So two short outages of a member do not add up.
+//!
 //! Only time in which the store responded counts, since an outage also stops the store heartbeat.
 //! An outage suspends the wait without restarting it. After the outage, the holder gets
 //! `rebootstrap-after` to reconnect. Once such delays add up to three times that, it gets only one
@@ -104,18 +107,29 @@ pub(super) struct Evidence<'a> {
 impl Evidence<'_> {
     /// F4: the members are kept if none of them can serve, and the roster has room for this server.
     pub(super) fn members(self, state: &State) -> Members {
-        let seems_dead = |member: &Identity| {
-            member.address == state.me.address
-                || self.contacts.has_refused(&member.address)
-                || (self.is_connected(&member.address) && !self.connected.contains(member))
-        };
-        let cannot_serve = |member| seems_dead(member) || self.contacts.is_storeless(member);
+        let cannot_serve =
+            |member| self.seems_dead(state, member) || self.contacts.is_storeless(member);
         let fits = |roster| free_slots(state, roster) > 0 || replaces(roster, &state.me);
         if state.members().iter().all(cannot_serve) && state.roster().is_some_and(fits) {
             Members::Kept
         } else {
             Members::Downed
         }
+    }
+
+    fn seems_dead(self, state: &State, member: &Identity) -> bool {
+        member.address == state.me.address
+            || self.contacts.has_refused(&member.address)
+            || (self.is_connected(&member.address) && !self.connected.contains(member))
+    }
+
+    /// F4: the store's uptime from which the stall counts.
+    fn stall_began(self, state: &State, members: Members) -> Duration {
+        let at_risk = state.members().iter();
+        let at_risk =
+            at_risk.filter(|it| members == Members::Downed && !self.seems_dead(state, it));
+        let outages = at_risk.map(|member| self.contacts.outage_began(member));
+        outages.fold(state.records.store_heartbeat_uptime, Duration::max)
     }
 
     /// F4: the wait for earlier seed nodes. A server that is no seed node comes after all of them.
@@ -151,7 +165,8 @@ pub(super) fn rebootstrap_turn(
     }
     let times = state.times();
     let reconnect = times.rebootstrap_after();
-    let stall = match evidence.members(state) {
+    let members = evidence.members(state);
+    let stall = match members {
         Members::Kept => reconnect,
         Members::Downed => times.partition_timeout().max(reconnect),
     };
@@ -160,7 +175,7 @@ pub(super) fn rebootstrap_turn(
     let store_back = state.store.reachable_since();
     let stalled = state
         .store
-        .reaches_uptime(state.records.store_heartbeat_uptime);
+        .reaches_uptime(evidence.stall_began(state, members));
     planted!(OutageRestartsTurn => let stalled = stalled.max(store_back));
     planted!(RefoundTooSoon => return Some(stalled.after(reconnect / 8)));
     let earliest = stalled.after(stall.saturating_add(evidence.turn(state)));

@@ -37,6 +37,9 @@ use std::time::Duration;
 /// The interval of the rounds of `Contact`.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// A member whose last offer is this many rounds old has stopped offering.
+const ROUNDS_UNTIL_LAPSED: u32 = 3;
+
 /// The answers of the connected peers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contacts {
@@ -45,6 +48,8 @@ pub(crate) struct Contacts {
     members: BTreeMap<Identity, Answer>,
     /// For each member that answered `Storeless`, the rounds that have begun since.
     storeless: BTreeMap<Identity, u32>,
+    /// For each member of the roster that has ever offered to admit us.
+    offers: BTreeMap<Identity, Offers>,
     /// The servers that know of no cluster.
     uninitialised: BTreeSet<Address>,
     /// The rounds since a member last answered that it can admit us. Time would also count a pause of
@@ -62,6 +67,16 @@ enum Answer {
     CanAdmit,
     /// It is leaving, or has lost the store.
     CannotAdmit,
+}
+
+/// When a member was last known to work, by the store's uptime.
+#[derive(Clone, Copy, Debug, Default)]
+struct Offers {
+    /// Its last offer, with the rounds that have begun since.
+    latest: Option<(Duration, u32)>,
+    /// The last offer after which it fell silent or lost the store. A later offer leaves it, since a
+    /// member that is back needs time to take the singleton.
+    lapsed: Duration,
 }
 
 impl Contacts {
@@ -88,6 +103,10 @@ impl Contacts {
         self.members.insert(from.clone(), Answer::CanAdmit);
         self.storeless.remove(from);
         self.rounds_without_offer = 0;
+        if state.members().contains(from) {
+            let offers = self.offers.entry(from.clone()).or_default();
+            offers.latest = Some((state.store.uptime(state.now), 0));
+        }
     }
 
     pub(crate) fn on_nack(
@@ -111,6 +130,11 @@ impl Contacts {
             NackReason::Storeless => {
                 self.members.insert(from.clone(), Answer::CannotAdmit);
                 self.storeless.insert(from.clone(), 0);
+                // It has gone on offering for this long without the store.
+                let unnoticed = state.times().unreachable_after();
+                if let Some(offers) = self.offers.get_mut(from) {
+                    offers.lapse(unnoticed);
+                }
             }
         }
     }
@@ -155,6 +179,9 @@ impl Contacts {
         for rounds in self.storeless.values_mut() {
             *rounds = rounds.saturating_add(1);
         }
+        self.offers
+            .retain(|member, _| state.members().contains(member));
+        self.offers.values_mut().for_each(Offers::begin_round);
         for peer in connected {
             contact(state, peer);
         }
@@ -203,6 +230,12 @@ impl Contacts {
         rounds.is_some_and(|rounds| *rounds <= 1)
     }
 
+    /// F4: the store's uptime when this member's latest outage began, as far as its offers show.
+    pub(super) fn outage_began(&self, member: &Identity) -> Duration {
+        let offers = self.offers.get(member);
+        offers.map_or(Duration::ZERO, |offers| offers.lapsed)
+    }
+
     /// Whether the last dial of this address was refused.
     pub(super) fn has_refused(&self, address: &Address) -> bool {
         self.refused.contains(address)
@@ -219,6 +252,24 @@ impl Contacts {
                  equal, in the same order, on all servers",
                 from.address
             ));
+        }
+    }
+}
+
+impl Offers {
+    fn begin_round(&mut self) {
+        if let Some((_, rounds)) = &mut self.latest {
+            *rounds = rounds.saturating_add(1);
+            if *rounds >= ROUNDS_UNTIL_LAPSED {
+                self.lapse(Duration::ZERO);
+            }
+        }
+    }
+
+    /// The member's outage began this much `earlier` than its last offer.
+    fn lapse(&mut self, earlier: Duration) {
+        if let Some((at, _)) = self.latest.take() {
+            self.lapsed = self.lapsed.max(at.saturating_sub(earlier));
         }
     }
 }
