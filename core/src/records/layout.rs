@@ -30,9 +30,10 @@
 //! | `long-lived/<hour of the end>/<id>` | the key of a record that ended over four hours after the hour of its id, so that lists and cleanup find it | with that record |
 //! | `imported/<2 digits>/<id>` | the key of an imported job, which lies under a name made from its start time, since its id is random | `doyen import`, with that job |
 //! | `observe/<2 digits>/<id>-log` | a job's or context's log: its segments in the binary store, and its newest bytes | the driver |
-//! | `observe/<2 digits>/<context>-progress`, `-objects` | the progress of running jobs; named objects, and those to drop | the driver; a server adds names to drop |
+//! | `observe/<2 digits>/<context>-progress`, `-objects` | the progress of running jobs, and the sessions of Spark Connect; named objects, and those to drop | the driver; a server adds names to drop |
 //! | `observe/in/login-<user's hash>-<slot>`, `login-readers` | a browser's encrypted tokens; the servers that read such records | any server |
 //! | `observe/<2 digits>/<context>-connect` | the port on which the driver accepts Spark Connect gateways | the driver |
+//! | `observe/on/connect-session-<2 digits>` | the driver in which each recent session of Spark Connect began | any server |
 //! | `quota/<resource>/<digest>` | the guard of a user's or role's quota: an upper bound of the use, a role's members | any server, with what it admits |
 //! | `token/<hash>`, `token-changes` | a token's user, rights, expiry and revocation; nothing, but each change of a token writes it | any server |
 //! | `token-files` | a digest of each server's token file | each server its own |

@@ -155,6 +155,7 @@ fn spread(config: &Configuration, args: &DriverArgs) -> Spread {
             .filter(|_| seeds.len() > 1)
             .chain(&args.servers),
     )
+    .in_data_dir(&args.data_dir)
 }
 
 fn file_check(config: &Configuration, stores: &DriverStores, context: &ContextId) -> FileCheck {

@@ -118,6 +118,7 @@ impl Site<'_> {
         let of_service = service::Extras {
             admission: super::tasks::admission(self, &of_api.meters.admission),
             configured_contexts: config.contexts.configured.clone(),
+            personal_contexts: config.contexts.personal.clone(),
             spares: super::tasks::spares(self),
             backlog: super::tasks::backlog(self),
             headroom: super::headroom::start(self),

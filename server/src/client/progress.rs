@@ -71,6 +71,11 @@ impl Progress {
         }
     }
 
+    /// Lets notes be written again, for the next statement of a prompt.
+    pub(crate) fn forget_notes(&self) {
+        self.noted.take();
+    }
+
     /// Makes room for the command's output.
     pub(crate) fn clear(&self) {
         if let Some(bar) = self.bar.take() {

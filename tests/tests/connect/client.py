@@ -175,12 +175,8 @@ def a_restart_ends_the_session() -> None:
     spark = connect("alice")
     spark.conf.set("own.setting", "before")
     pause("restart")
-    if IS_SPARK_3:
-        assert spark.conf.get("own.setting", "gone") == "gone"
-    else:
-        fails(lambda: spark.conf.get("own.setting", "gone"), "NO_ACTIVE_SESSION")
-        spark = connect("alice")
-    assert spark.range(4).count() == 4
+    fails(lambda: spark.conf.get("own.setting", "gone"), "The session has ended")
+    assert connect("alice").range(4).count() == 4
 
 
 def main() -> None:

@@ -110,7 +110,16 @@ async fn calls_are_authorized_per_user() {
     let headers = site.service.calls.lock().unwrap()[0].clone();
     let mut names: Vec<_> = headers.keys().map(|name| name.as_str()).collect();
     names.sort_unstable();
-    assert_eq!(names, ["content-type", "doyen-token", "te"]);
+    assert_eq!(
+        names,
+        [
+            "content-type",
+            "doyen-session",
+            "doyen-token",
+            "doyen-user",
+            "te"
+        ]
+    );
     assert!(site.service.last_token().starts_with("mock-"));
 
     // These share the connection, and so would find its link.
@@ -315,13 +324,16 @@ async fn clients_wait_for_restarts() {
     let first = site.service.last_token();
     send(first["mock-".len()..].parse().unwrap(), Fault::Kill).unwrap();
     // The mock outlives the JVM, so the link breaks only when the driver exits.
-    let served = wait::until("the next attempt serves", SOON, async || {
+    let told = wait::until("the session has ended", SOON, async || {
         let answer = channel.call("Config", "s").await;
-        assert!(matches!(answer.code, 0 | 14), "{answer:?}");
-        let is_new = site.service.last_token() != first;
-        is_new.then_some(()).ok_or(answer.message)
+        assert!(matches!(answer.code, 0 | 9 | 14), "{answer:?}");
+        assert_eq!(site.service.last_token(), first);
+        let has_ended = answer.message.contains("SESSION_CHANGED");
+        has_ended.then_some(()).ok_or(answer.message)
     });
-    served.await.unwrap();
+    told.await.unwrap();
+    channel.call("Config", "next").await.is(0, "");
+    assert_ne!(site.service.last_token(), first);
 
     site.create(&al, "second", &[]).await;
     let second = site.channel(&al, "second").await;

@@ -3,6 +3,7 @@
 mod gateway;
 pub(crate) mod grpc;
 pub(crate) mod mock;
+mod personal;
 mod spark;
 
 use doyen_tests::certificates::Authority;

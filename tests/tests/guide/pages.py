@@ -39,8 +39,8 @@ OPERATIONS = """
 """
 USE = """
     guide/start concepts jobs/applications jobs/projects jobs/dependencies guide/schedule jobs/queue
-    jobs/supervision jobs/shared-applications jobs/sql jobs/tables notebooks connect jobs/observing
-    clients jobs/classes livy operations/migration operations/spark-ui
+    jobs/supervision jobs/shared-applications jobs/sql jobs/tables notebooks connect tools
+    jobs/observing clients jobs/classes livy operations/migration operations/spark-ui
 """
 SIMULATOR = "index debugging compare coverage schedule suite"
 # The pages that share a shell. `mod.rs` has a test for each part.

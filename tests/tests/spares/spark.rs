@@ -95,12 +95,29 @@ async fn warm_up_leaves_no_trace() {
 
 #[needs(Heavy, Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn embedded_metastore_is_refused() {
+async fn spare_gets_the_tables_of_its_owner() {
     let (cluster, _) = server("size = 1, settings.spark.session.hive.enabled = true").await;
-    let has_settled = |pool: &serde_json::Value| pool["ready"] == 1 || pool["error"].is_object();
-    let pool = pool_when(&cluster.api(0), START_WITHIN, has_settled).await;
-    assert!(
-        pool["error"].to_string().contains("hive-site.xml"),
-        "{pool}"
-    );
+    let api = cluster.api(0);
+    let sql = async |text: &'static str| {
+        let posted = api
+            .call(Call::post("/contexts/etl/sql", text))
+            .await
+            .unwrap();
+        let job = posted.json()["jobId"].as_str().unwrap().to_owned();
+        api.wait_job(&job, "FINISHED", START_WITHIN).await.unwrap();
+        get(&api, &format!("/jobs/{job}/rows")).await["rows"].take()
+    };
+    for (text, rows) in [
+        ("CREATE TABLE kept USING csv AS SELECT 7 AS a", json!([])),
+        ("SELECT * FROM kept", json!([[7]])),
+    ] {
+        pool_when(&api, START_WITHIN, |pool| pool["ready"] == 1).await;
+        let hive = [("spark.session.hive.enabled", "true")];
+        api.create_context("etl", &hive).await.unwrap();
+        assert_eq!(get(&api, "/contexts/etl").await["sparePool"], "p");
+        assert_eq!(sql(text).await, rows);
+        api.delete_context("etl").await.unwrap();
+        let ended = api.wait_context("etl", &["FINISHED"], START_WITHIN);
+        ended.await.unwrap();
+    }
 }

@@ -29,7 +29,8 @@
 //! `candidate-delay` for each earlier seed node that it is connected to, up to five.
 //!
 //! The longer stall counts from the last offer of a member that has then fallen silent, if that is later
-//! than the last store heartbeat. So two short outages of a member do not add up.
+//! than the last store heartbeat. So two outages of a member do not add up. A member that is silent for
+//! less than three seconds at a time, and yet does not take the singleton, counts as one without the store.
 //!
 //! Only time in which the store responded counts, since an outage also stops the store heartbeat.
 //! An outage suspends the wait without restarting it. After the outage, the holder gets

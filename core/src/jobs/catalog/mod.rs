@@ -25,12 +25,13 @@
 //! | a context's name, a name in Livy, an idempotency key | the record of the context, session, job or operation that holds it, in the same transaction |
 //! | a data file | none needed: its name has an upload time that only rises |
 //! | a context's grants | none needed: they lie under the context's id |
-//! | a user's uploads, a quota | none needed: they are never deleted |
+//! | a user's uploads, a quota, the sessions of Spark Connect | none needed: they are never deleted |
 //!
 //! **O3** A binary is not deleted while a job that has not ended uses it. Its objects stay, since
 //! another name or a new job may have the same content.
 
 mod binaries;
+mod connect_sessions;
 mod data;
 mod grants;
 mod obsolete_grants;

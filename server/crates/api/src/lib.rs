@@ -87,6 +87,8 @@ pub(crate) struct App {
     /// The last responses to reads, for while the store is unavailable (rule B3).
     answers: AnswerCache,
     connect: Arc<connect::Counters>,
+    /// `None` if this server has no Spark Connect gateway.
+    gateway: Option<connect::Gateway>,
 }
 
 impl App {
@@ -131,6 +133,7 @@ pub fn router_with(http: Http, mut extras: Extras, of_service: service::Extras) 
         extras,
         answers: AnswerCache::default(),
         connect: Arc::default(),
+        gateway: connect_port.as_ref().map(connect::Gateway::of),
     });
     app.extras.access.attach(&app.service);
     if let Some(port) = spark_ui_port {

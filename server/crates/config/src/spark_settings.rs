@@ -61,14 +61,14 @@ pub fn spark_key(path: &str) -> Option<SparkKey> {
         .find_map(|(rank, key)| Some(SparkKey { key: key?, rank }))
 }
 
-/// For a path in `spark.context-settings`, `spark.contexts.NAME` or a pool's template: how many of its
+/// For a path in `spark.context-settings`, `spark.contexts.NAME` or a template: how many of its
 /// parts lead to that block, and the dotted name of the setting.
 pub fn context_setting(path: &[impl AsRef<str>]) -> Option<(usize, String)> {
     let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
     let depth = match path.as_slice() {
         ["spark.context-settings", _, ..] => 1,
         ["spark", "context-settings", _, ..] => 2,
-        ["spark", "contexts", _, _, ..] => 3,
+        ["spark", "contexts", _, _, ..] | ["doyen", "personal-contexts", "settings", _, ..] => 3,
         ["doyen", "spares", _, "settings", _, ..] => 4,
         _ => return None,
     };

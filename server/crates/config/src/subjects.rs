@@ -90,6 +90,8 @@ pub struct ContextsConfig {
     pub defaults: Value,
     /// `spark.contexts`.
     pub configured: BTreeMap<String, Value>,
+    /// The settings of personal contexts, if they are turned on.
+    pub personal: Option<Value>,
     pub spark_master: String,
     pub engine: String,
     pub python: String,
@@ -202,6 +204,7 @@ impl ContextsConfig {
         Self {
             defaults: context_defaults::of(values, version),
             configured: object(values.json("spark.contexts")).into_iter().collect(),
+            personal: super::features::personal::read(values),
             spark_master: values.text("spark.master"),
             engine: values.text("doyen.engine"),
             python: context_defaults::python(values),

@@ -42,6 +42,7 @@ use doyen_jobs::project::SESSION_ENGINE;
 use doyen_runtime::clock::Clock;
 use doyen_runtime::launcher::Launcher;
 use doyen_stores::logs::status::Inspection;
+use doyen_support::net::tunnel::Stop;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -157,6 +158,12 @@ impl DriverLauncher {
     pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
         let engine = self.shared.engine.borrow().clone()?;
         engine.runner.spark()?.start_connect().await
+    }
+
+    /// Whether the session or query was there to end. `None` if no Spark is there now.
+    pub(super) async fn stop_in_connect(&self, request: &Stop) -> Option<bool> {
+        let engine = self.shared.engine.borrow().clone()?;
+        engine.runner.spark()?.stop_in_connect(request).await
     }
 
     pub(super) fn view(&self) -> &SparkView {
@@ -568,7 +575,7 @@ impl Engine {
         let settings = RequestSettings::of_record(&context.settings, &self.base.target_policy)
             .unwrap_or_default();
         match &self.runner {
-            Runner::Spark(spark) => spark.adopt(context, &settings),
+            Runner::Spark(spark) => spark.adopt(&self.base, context, &settings),
             Runner::Warm(spare) => spare.adopt(EngineBase {
                 context: context.clone(),
                 settings: settings.clone(),

@@ -46,6 +46,14 @@ impl RequestSettings {
         self.all.flag(path)
     }
 
+    /// A flag whose default depends on `doyen.defaults`.
+    pub(crate) fn switch(&self, path: &str) -> bool {
+        match self.has(path) {
+            true => self.flag(path),
+            false => self.defaults().turns_on(path),
+        }
+    }
+
     /// Whether the setting has a text, a number or a switch.
     pub(crate) fn has(&self, path: &str) -> bool {
         self.all.text(path).is_some()

@@ -161,7 +161,8 @@ impl fmt::Display for Outcome {
 /// The statements in the configuration of a query.
 pub fn query_text(config: &Value) -> Option<&str> {
     let query = &config["doyen"];
-    query.get("statements").unwrap_or(&query["sql"]).as_str()
+    let mut fields = ["script", "statements", "sql"].into_iter();
+    fields.find_map(|field| query.get(field))?.as_str()
 }
 
 /// An entry of a class path as its user named it: a file, a binary or a URI.

@@ -10,6 +10,7 @@ use crate::settings::Settings;
 use doyen_auth::ANONYMOUS;
 use doyen_auth::engine_user::make_private;
 use doyen_core::jobs::application::is_cluster_mode;
+use doyen_core::records::context::ContextRecord;
 use doyen_core::store::key::escape;
 use doyen_support::hex::hex;
 use sha2::{Digest, Sha256};
@@ -54,16 +55,25 @@ impl Warehouses {
 }
 
 /// Whether a context with these settings (JSON) has a warehouse here, unless Spark has a `hive-site.xml`.
-pub fn may_use_one(settings: &str) -> bool {
-    Settings::parse(settings).is_ok_and(|parsed| wants_hive(&parsed)) && !is_cluster_mode(settings)
+pub fn may_use_one(settings: &str, is_default: bool) -> bool {
+    let parsed = Settings::parse(settings);
+    parsed.is_ok_and(|parsed| wants_hive(&parsed, is_default)) && !is_cluster_mode(settings)
 }
 
-/// spark-jobserver's factories turn Hive on unless they are told not to.
-pub fn wants_hive(settings: &Settings) -> bool {
+/// `is_default`: the context's defaults turn Hive on. So do spark-jobserver's factories.
+pub fn wants_hive(settings: &Settings, is_default: bool) -> bool {
     const HIVE: &str = "spark.session.hive.enabled";
     const FACTORY: &str = "context-factory";
     let has_factory = settings.get(FACTORY).is_some() && !settings.state().is_defaulted(FACTORY);
-    settings.flag(HIVE) || (has_factory && settings.get(HIVE).is_none())
+    settings.flag(HIVE) || ((is_default || has_factory) && settings.get(HIVE).is_none())
+}
+
+/// Whether Livy's API has named this context for one session: `[USER~]livy-session-NUMBER-RANDOM`.
+pub fn is_of_livy_session(context: &ContextRecord) -> bool {
+    let name = context.name.rsplit('~').next().unwrap_or_default();
+    let rest = name.strip_prefix("livy-session-");
+    let parts = rest.and_then(|rest| rest.split_once('-'));
+    parts.is_some_and(|(number, _)| number.parse::<u32>().is_ok())
 }
 
 /// It is also the context's name, unless that is long or has special characters.

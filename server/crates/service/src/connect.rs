@@ -1,11 +1,13 @@
 //! Opens a tunnel to the Spark Connect service of a caller's context.
 
 use super::contexts::names::{self, Usage};
+use super::contexts::personal;
 use super::grants::GrantWatch;
-use super::{Error, NAME_BYTES_MAX, Service};
+use super::{Error, NAME_BYTES_MAX, Service, connect_sessions};
 use crate::driver_port::{self, DriverPort};
 use doyen_auth::Permission;
 use doyen_auth::caller::Caller;
+use doyen_core::identity::Incarnation;
 use doyen_core::load::Class;
 use doyen_core::records::context::ContextState;
 use doyen_core::records::grants::Right;
@@ -23,8 +25,30 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct OpenTunnel {
     pub tunnel: Tunnel,
     pub offer: Offer,
+    pub driver: Incarnation,
     /// If the caller relies on a grant: the API must close the tunnel when that is revoked.
     pub watch: Option<GrantWatch>,
+}
+
+/// Creates the caller's personal context unless it runs. False if this session has ended with the last
+/// one, and so needs none.
+pub async fn start_personal(
+    service: &Service,
+    caller: &Caller,
+    session: Option<&str>,
+) -> Result<bool, Error> {
+    caller.require(Permission::SparkConnect)?;
+    service.wait_until_joined(false).await;
+    let _seat = service.take_seat(caller, Class::PatientRead).await?;
+    let last = personal::last(service, caller).await?;
+    if let Some(session) = session
+        && !last.is_some_and(|context| personal::takes_work(context.state))
+        && !connect_sessions::bind_to(service, caller, &personal::name(caller), session, None)
+            .await?
+    {
+        return Ok(false);
+    }
+    personal::ensure(service, caller).await.map(|()| true)
 }
 
 /// Waits for up to `request_timeout` while the context starts or restarts.
@@ -52,6 +76,7 @@ pub async fn open(
                     Ok(OpenTunnel {
                         tunnel,
                         offer,
+                        driver: port.endpoint.driver,
                         watch,
                     })
                 })

@@ -87,7 +87,7 @@ fn key_of(cluster: &Secret, context: &ContextId, endpoint: &EndpointRecord) -> T
 
 pub(crate) fn refused(name: &str, purpose: Purpose, why: &str) -> Error {
     let what = match purpose {
-        Purpose::Connect => "Spark Connect",
+        Purpose::Connect | Purpose::Stop => "Spark Connect",
         Purpose::Ui => "Spark's UI",
     };
     Error::Invalid(format!("context {name} cannot serve {what}: {why}"))

@@ -17,6 +17,7 @@ mod catalog;
 pub mod class_path;
 pub mod cluster;
 pub mod connect;
+pub mod connect_sessions;
 pub mod contexts;
 pub mod data;
 pub mod drains;
@@ -99,6 +100,8 @@ pub struct Extras {
     pub admission: Arc<store_admission::StoreAdmission>,
     /// `spark.contexts`: the settings of each context by its name.
     pub configured_contexts: BTreeMap<String, Value>,
+    /// The settings of personal contexts, if they are turned on.
+    pub personal_contexts: Option<Value>,
     pub spares: contexts::spares::Spares,
     pub backlog: LastBacklog,
     pub headroom: headroom::Headroom,

@@ -24,6 +24,8 @@ use super::{Error, NAME_BYTES_MAX, Service, binaries, data, livy};
 use crate::reads::first_record;
 use doyen_auth::caller::Caller;
 use doyen_auth::{ANONYMOUS, Permission};
+use doyen_config::context_settings::HIVE;
+use doyen_config::versioned_defaults::DefaultsVersion;
 use doyen_core::jobs::catalog::{ChangeError, Edit, GrantChange, Shareable};
 use doyen_core::records::context::ContextRecord;
 use doyen_core::records::grants::{ContextGrants, GRANTS_MAX, GrantError, Grantee, Grants, Right};
@@ -134,7 +136,8 @@ pub async fn transfer(
     if kind == Kind::Context {
         let check = || check_lasting(service, caller, name);
         let context = service.patiently(timeout, check).await?;
-        warning = warehouse::may_use_one(&context.settings).then(|| {
+        let has_hive = DefaultsVersion::of_context(&context.settings).turns_on(HIVE);
+        warning = warehouse::may_use_one(&context.settings, has_hive).then(|| {
             format!(
                 "unless Spark has a hive-site.xml, this context's Hive tables, also new ones, pass \
                  to the next context {name} of its creator {}, and not to the new owner's",

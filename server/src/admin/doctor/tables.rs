@@ -1,7 +1,7 @@
 //! Checks where contexts would keep their tables.
 
 use crate::admin::finding::Finding;
-use doyen_config::Settings;
+use doyen_config::{Settings, StoreKind};
 use doyen_core::jobs::application::is_cluster_mode;
 use doyen_engine::environment;
 use doyen_engine::spark::Installation;
@@ -14,7 +14,10 @@ const REMEDY: &str = "give Spark a shared metastore, and set spark.sql.warehouse
 
 pub(super) fn check(server: &Settings, spark: &Installation) -> Vec<Finding> {
     let cluster = &server.cluster;
-    let spread = Spread::of(cluster.seeds.iter().chain([&cluster.address]));
+    let spread = match Spread::of(cluster.seeds.iter().chain([&cluster.address])) {
+        Spread::OneHost if matches!(server.store, StoreKind::Embedded) => Spread::OneServer,
+        spread => spread,
+    };
     let defaults = &server.context_defaults;
     let mut findings = vec![judge("by default", defaults, spread, spark)];
     for (name, own) in &server.contexts {

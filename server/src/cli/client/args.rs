@@ -72,12 +72,17 @@ again. Output and exit codes are those of `doyen submit`.";
 
 const SQL_EXAMPLES: &str = "\
 Examples:
-  doyen sql --context etl 'select count(*) from events'
-  doyen sql --context etl -f report.sql --format csv > report.csv
-  doyen sql --context etl 'select * from events where day = :day limit :n' \\
+  doyen sql
+  doyen sql 'select count(*) from events'
+  doyen sql -f report.sql --format csv > report.csv
+  doyen sql 'select * from events where day = :day limit :n' \\
     --param day:date=2026-01-31 --param n:int=10
   doyen sql --context etl -f load.sql --hivevar region=eu --env DAY
   doyen sql --job JOB --format json
+
+Without statements it reads standard input, and at a terminal it is a prompt.
+There a statement ends with a semicolon, and Ctrl-D leaves. The history is in
+~/.local/state/doyen, without lines that begin with a space.
 
 Prints the rows of the last statement. If a server fails, the query runs once
 and the output continues from another server. Ctrl-C at a terminal kills the
@@ -181,7 +186,7 @@ pub(crate) enum ClientVerb {
     /// Run a job again, exactly as it ran
     #[command(after_help = RERUN_EXAMPLES)]
     Rerun(Remote<RerunArgs>),
-    /// Run SQL in a context and print the rows
+    /// Run SQL and print the rows, or open a prompt
     #[command(after_help = SQL_EXAMPLES)]
     Sql(Remote<SqlArgs>),
     /// Wait for a job and print its result
@@ -196,7 +201,7 @@ pub(crate) enum ClientVerb {
     /// Save the files that a run has stored with --fetch
     #[command(after_help = super::fetch::EXAMPLES)]
     Fetch(Remote<super::fetch::FetchArgs>),
-    /// Kill a job
+    /// Kill a job, or a query or session of Spark Connect
     #[command(after_help = KILL_EXAMPLES)]
     Kill(Remote<KillArgs>),
     /// List, upload, download or delete data files
@@ -502,14 +507,14 @@ pub(super) struct SubmissionArgs {
 #[derive(Debug, Args)]
 pub(crate) struct SqlArgs {
     /// Statements, separated by semicolons
-    #[arg(required_unless_present_any = ["file", "job"], conflicts_with = "file")]
+    #[arg(conflicts_with = "file")]
     #[arg(allow_hyphen_values = true, value_parser = statements)]
     pub(super) sql: Option<String>,
     /// Read the statements from this file; - is standard input
     #[arg(long, short)]
     pub(super) file: Option<PathBuf>,
-    /// The context to run in
-    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "job")]
+    /// The context to run in (default: your personal one, which starts when it is needed)
+    #[arg(long, value_name = "NAME", value_parser = name)]
     pub(super) context: Option<String>,
     /// The value of :NAME; may be repeated. TYPE is string (the default), boolean, int, bigint,
     /// double, decimal, date, timestamp, timestamp_ntz, binary or null
@@ -548,6 +553,13 @@ pub(crate) struct SqlArgs {
     /// Repeating the command with this key does not run the query again (default: a random key)
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     pub(super) idempotency_key: Option<String>,
+}
+
+impl SqlArgs {
+    pub(super) fn wants_prompt(&self) -> bool {
+        let has_query = self.sql.is_some() || self.file.is_some() || self.job.is_some();
+        !has_query && std::io::IsTerminal::is_terminal(&std::io::stdin())
+    }
 }
 
 /// SQL may begin with a comment. One line that begins with a hyphen is a misspelt option.

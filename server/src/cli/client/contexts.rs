@@ -1,6 +1,7 @@
 //! `doyen contexts`.
 
 use super::args::{ContextsVerb, CreateContextArgs};
+use super::connect_sessions;
 use super::job_details::detail;
 use super::output::{self, cell, time};
 use super::settings::{self, Setting};
@@ -88,6 +89,11 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
     }
     let context: ContextReport = response.json()?;
     let state = state(&context);
+    let mut sessions = match context.state == ContextState::Running {
+        true => connect_sessions::list(client).await,
+        false => Vec::new(),
+    };
+    sessions.retain(|session| session.context == context.name || session.context == name);
     let ui = spark_ui(context.spark_ui_url.as_deref(), context.url.as_deref());
     output::fields(&[
         ("name", context.name),
@@ -111,6 +117,7 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Error> {
             output::error_object(&context.error.unwrap_or_default()),
         ),
     ]);
+    connect_sessions::print(&sessions);
     Ok(())
 }
 

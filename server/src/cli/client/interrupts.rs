@@ -14,6 +14,8 @@ pub(super) enum Interrupt {
 pub(super) struct Interrupts {
     ctrl_c: Option<Signal>,
     terminate: Signal,
+    /// Whether SIGTERM has come.
+    pub(super) is_terminated: bool,
 }
 
 impl Interrupts {
@@ -21,6 +23,7 @@ impl Interrupts {
         Ok(Self {
             ctrl_c: Some(listen(SignalKind::interrupt())?),
             terminate: listen(SignalKind::terminate())?,
+            is_terminated: false,
         })
     }
 
@@ -36,6 +39,7 @@ impl Interrupts {
         Ok(Self {
             ctrl_c: None,
             terminate: listen(SignalKind::terminate())?,
+            is_terminated: false,
         })
     }
 
@@ -50,11 +54,14 @@ impl Interrupts {
 
     /// The result of `work`, or the signal that comes first.
     pub(super) async fn until<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Interrupt> {
-        let Self { ctrl_c, terminate } = self;
+        let ctrl_c = &mut self.ctrl_c;
         tokio::select! {
             biased;
             Some(()) = async { ctrl_c.as_mut()?.recv().await } => Err(Interrupt::CtrlC),
-            _ = terminate.recv() => Err(Interrupt::Terminate),
+            _ = self.terminate.recv() => {
+                self.is_terminated = true;
+                Err(Interrupt::Terminate)
+            }
             done = work => Ok(done),
         }
     }

@@ -2,12 +2,12 @@
 
 use super::args::{JobsArgs, JobsVerb, KillArgs};
 use super::output::{self, time};
-use super::{ids, job_details};
+use super::{connect_sessions, ids, job_details};
 use crate::client::error::Error;
 use crate::client::http::Client;
 use crate::client::message::Request;
 use doyen_api::rest::responses::{
-    self, Exception, JobOutcome, JobReport, JobStatus, KillOutcome, Open,
+    self, ConnectSession, Exception, JobOutcome, JobReport, JobStatus, KillOutcome, Open,
 };
 use doyen_core::records::job_kind::JobKind;
 use doyen_jobs::description::{Outcome, file_name};
@@ -124,12 +124,30 @@ pub(super) async fn list_or_show(
         let jobs: Vec<Value> = list(client, args, json).await?;
         return output::json(Value::from(jobs).to_string().as_bytes());
     }
-    print_table(&list::<Job>(client, args, json).await?);
+    let jobs = list::<Job>(client, args, json).await?;
+    print_table(&jobs, &sessions_beside(client, args).await);
     Ok(())
 }
 
+/// The sessions of Spark Connect whose running queries pass the filters of the list.
+async fn sessions_beside(client: &Client, args: &JobsArgs) -> Vec<ConnectSession> {
+    let status = args.status.as_deref().map(status_named);
+    if args.until.is_some() || status.is_some_and(|status| !status.eq_ignore_ascii_case("running"))
+    {
+        return Vec::new();
+    }
+    let fits = |wanted: &Option<String>, found: &str| wanted.as_ref().is_none_or(|it| it == found);
+    let since = args.since.map(instant).unwrap_or_default();
+    let mut sessions = connect_sessions::list(client).await;
+    sessions.retain(|it| fits(&args.context, &it.context) && fits(&args.owner, &it.user));
+    for session in &mut sessions {
+        session.queries.retain(|query| query.start_time >= since);
+    }
+    sessions
+}
+
 /// A terminal gets short ids. A program gets whole ones, which the REST API takes too.
-fn print_table(jobs: &[Job]) {
+fn print_table(jobs: &[Job], sessions: &[ConnectSession]) {
     let mut sorted_ids: Vec<String> = jobs.iter().map(|job| job.job_id.to_string()).collect();
     sorted_ids.sort();
     let is_terminal = std::io::stdout().is_terminal();
@@ -149,6 +167,24 @@ fn print_table(jobs: &[Job]) {
             job.user.to_string(),
         ]
     });
+    let of_connect = sessions.iter().flat_map(|session| {
+        connect_sessions::running(session).map(|query| {
+            vec![
+                match is_terminal {
+                    true => ids::short(&query.id, &[]).to_owned(),
+                    false => query.id.clone(),
+                },
+                query.status.clone(),
+                time(&query.start_time),
+                String::new(),
+                session.context.clone(),
+                connect_sessions::title(query),
+                String::new(),
+                session.user.clone(),
+            ]
+        })
+    });
+    let rows = of_connect.chain(rows);
     let headings = ["job", "status", "started", "duration", "context", "title"];
     let (headings, rows) = output::without_empty(&headings, &["binary", "owner"], rows.collect());
     if !is_terminal {
@@ -256,8 +292,13 @@ pub(super) async fn kill(client: &Client, args: &KillArgs, json: bool) -> Result
     let response = client.send(&request).await?;
     let status = if response.status == StatusCode::NOT_FOUND {
         // It has ended, perhaps by an earlier attempt of this command.
-        let job = client.call(&Request::get(&["jobs", id])).await?;
-        job.json::<Job>()?.status.to_string()
+        let job = client.send(&Request::get(&["jobs", id])).await?;
+        if job.status == StatusCode::NOT_FOUND
+            && let Some(killed) = connect_sessions::kill(client, id, json).await
+        {
+            return killed;
+        }
+        job.success()?.json::<Job>()?.status.to_string()
     } else {
         response.success()?.json::<KillOutcome>()?.status
     };

@@ -3,6 +3,7 @@
 mod application_files;
 mod args;
 mod binaries;
+mod connect_sessions;
 mod contexts;
 mod data;
 pub(super) mod drain;
@@ -28,6 +29,9 @@ mod run_output;
 mod settings;
 mod spark_options;
 mod sql;
+mod sql_input;
+mod sql_prompt;
+mod sql_script;
 mod sql_wait;
 mod submit;
 pub(super) mod tokens;
@@ -75,6 +79,7 @@ pub(super) fn run(verb: &ClientVerb, grammar: fn() -> clap::Command) -> ExitCode
         ClientVerb::ApplicationFiles(remote) => command(remote, application_files::run),
         ClientVerb::Submit(remote) => command(remote, submit::submit),
         ClientVerb::Rerun(remote) => command(remote, submit::rerun),
+        ClientVerb::Sql(remote) if remote.args.wants_prompt() => command(remote, sql_prompt::run),
         ClientVerb::Sql(remote) => command(remote, sql::run),
         ClientVerb::Wait(remote) => command(remote, submit::wait),
         ClientVerb::Jobs(remote) => command(remote, jobs::list_or_show),

@@ -2,6 +2,8 @@
 //! to resume, at any server.
 
 use super::args::SqlArgs;
+use super::interrupts::Interrupts;
+use super::jobs::Job;
 use super::{ids, jobs, logs, output, sql_wait};
 use crate::client::connection::read_bounded;
 use crate::client::error::Error;
@@ -17,7 +19,7 @@ use doyen_stores::rows::encoder::{Encoder, Format};
 use doyen_stores::rows::{QueryResult, values};
 use doyen_support::text;
 use reqwest::Method;
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -30,10 +32,22 @@ const TABLE_ROWS: usize = 1_000;
 
 pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(), Error> {
     let timeout = args.timeout.unwrap_or(Duration::MAX);
-    let job = match &args.job {
-        Some(id) => sql_wait::ended(client, &ids::resolve(client, id).await?, timeout).await?,
-        None => sql_wait::run(client, &request(args)?, timeout).await?,
+    let job = if let Some(id) = &args.job {
+        sql_wait::ended(client, &ids::resolve(client, id).await?, timeout).await?
+    } else {
+        let request = request(args, &body(args, &statements(args)?)?);
+        let mut interrupts = Interrupts::listen_unless_ignored()?;
+        let job = sql_wait::run(client, &request, timeout, &mut interrupts).await?;
+        let id = &job.job_id;
+        interrupts.exit_at_next(format!("job {id} has ended; see `doyen sql --job {id}`"));
+        job
     };
+    show(client, job, if json { "json" } else { &args.format }).await?;
+    Ok(())
+}
+
+/// Prints the rows of a query that has ended, and returns their number.
+pub(super) async fn show(client: &Client, job: Job, format: &str) -> Result<u64, Error> {
     let job = JobOutcome::from(job);
     let id = &job.job_id;
     client.progress.clear();
@@ -50,23 +64,30 @@ pub(super) async fn run(client: &Client, args: &SqlArgs, json: bool) -> Result<(
         client.progress.note(&format!("warning: {warning}"));
     }
     let printer = Printer {
-        format: if json { "json" } else { &args.format }.parse().ok(),
+        format: format.parse().ok(),
         encoder: None,
         row_count: result.row_count,
         printed: 0,
     };
-    print(client, id, printer).await
+    print(client, id, printer).await.map(|()| result.row_count)
 }
 
-fn request(args: &SqlArgs) -> Result<Request, Error> {
-    let read = |path: &Path| match path == Path::new("-") {
-        true => read_bounded(Ok(io::stdin()), path, FILE_BYTES_MAX),
-        false => read_bounded(File::open(path), path, FILE_BYTES_MAX),
+fn statements(args: &SqlArgs) -> Result<String, Error> {
+    let text = match (&args.sql, args.file.as_deref().unwrap_or(Path::new("-"))) {
+        (Some(sql), _) => return Ok(sql.clone()),
+        (None, path) if path == Path::new("-") => {
+            read_bounded(Ok(io::stdin()), path, FILE_BYTES_MAX)?
+        }
+        (None, path) => read_bounded(File::open(path), path, FILE_BYTES_MAX)?,
     };
-    let sql = match &args.file {
-        Some(path) => read(path)?.replace("\r\n", "\n").replace('\r', "\n"),
-        None => args.sql.clone().unwrap_or_default(),
-    };
+    if text.is_empty() && args.file.is_none() {
+        let remedy = "give statements as an argument, with --file, or on standard input";
+        return Err(Error::Usage(remedy.to_owned()));
+    }
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+pub(super) fn body(args: &SqlArgs, sql: &str) -> Result<Value, Error> {
     let mut parameters = Map::new();
     for (name, value) in &args.parameters {
         if parameters.insert(name.clone(), value.clone()).is_some() {
@@ -86,10 +107,17 @@ fn request(args: &SqlArgs) -> Result<Request, Error> {
     if let Some(limit) = args.time_limit {
         body["timeLimit"] = format!("{}ms", limit.as_millis()).into();
     }
-    let context = args.context.as_deref().unwrap_or_default();
-    Ok(Request::new(Method::POST, &["contexts", context, "sql"])
+    Ok(body)
+}
+
+pub(super) fn request(args: &SqlArgs, body: &Value) -> Request {
+    let request = match args.context.as_deref() {
+        Some(context) => Request::new(Method::POST, &["contexts", context, "sql"]),
+        None => Request::new(Method::POST, &["sql"]),
+    };
+    request
         .idempotent(args.idempotency_key.as_deref())
-        .body(Body::Text(body.to_string().into())))
+        .body(Body::Text(body.to_string().into()))
 }
 
 async fn print(client: &Client, id: &str, mut printer: Printer) -> Result<(), Error> {

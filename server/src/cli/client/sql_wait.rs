@@ -19,10 +19,10 @@ pub(super) async fn run(
     client: &Client,
     request: &Request,
     timeout: Duration,
+    interrupts: &mut Interrupts,
 ) -> Result<Job, Error> {
-    let mut interrupts = Interrupts::listen_unless_ignored()?;
     let start = Instant::now();
-    client.progress.show("submitting the query");
+    client.progress.show("waiting for Spark");
     let mut accepted = pin!(submit::accept(client, request, timeout));
     let (id, signal) = match interrupts.until(&mut accepted).await {
         Ok(answer) => {
@@ -37,11 +37,7 @@ pub(super) async fn run(
                         "job {id} was submitted and goes on, but following it needs jobs:read: {why}"
                     )));
                 }
-                Ok(outcome) => {
-                    interrupts
-                        .exit_at_next(format!("job {id} has ended; see `doyen sql --job {id}`"));
-                    return outcome;
-                }
+                Ok(outcome) => return outcome,
                 Err(signal) => (id, signal),
             }
         }

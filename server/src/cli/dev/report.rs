@@ -44,8 +44,12 @@ impl Reporter {
             format!("  Console  {url}/"),
         ];
         if let Some(connect) = &config.api.connect {
+            let context = match config.contexts.personal {
+                Some(_) => "",
+                None => "/;context=NAME  (after doyen contexts create NAME)",
+            };
             lines.push(format!(
-                "  Connect  sc://127.0.0.1:{}/;context=NAME  (after doyen contexts create NAME)",
+                "  Connect  sc://127.0.0.1:{}{context}",
                 connect.port
             ));
         }

@@ -1,5 +1,6 @@
 //! Changes whose first commit has an unknown outcome while others change the same records.
 
+mod connect_sessions;
 mod owners;
 
 use super::*;

@@ -6,7 +6,7 @@
 //! That holds only if the message ends where a field ends. Otherwise its last field would take the
 //! addition as its own content. So the top level of each message is checked while it passes.
 
-use super::grpc::{Code, Framing, Piece, Status};
+use super::grpc::{Code, Framing, Piece, Status, field};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 const USER_ID: u8 = 1;
@@ -173,22 +173,9 @@ impl Varint {
 }
 
 /// Different users get different ids. The escape is `~`, since the worker would decode a `%`.
-fn user_id(user: &str) -> String {
+pub(super) fn user_id(user: &str) -> String {
     let escaped = utf8_percent_encode(user, ESCAPED_IN_ID).to_string();
     escaped.replace('%', "~")
-}
-
-/// A field of the wire type 2: a string or a message.
-fn field(number: u8, content: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![(number << 3) | 2];
-    let mut length = content.len();
-    while length >= 0x80 {
-        bytes.push(length.to_le_bytes()[0] | 0x80);
-        length >>= 7;
-    }
-    bytes.push(length.to_le_bytes()[0]);
-    bytes.extend_from_slice(content);
-    bytes
 }
 
 fn malformed() -> Status {

@@ -1,10 +1,11 @@
 //! One call: who may make it, where it goes, and its line in the audit log.
 
 use super::WINDOW_BYTES;
-use super::binding::Binding;
-use super::client::{Client, Link};
+use super::binding::{Binding, user_id};
+use super::client::{Client, Destination, Link, NoLink};
 use super::counters::CountedCall;
 use super::grpc::{Code, MEDIA_TYPE, Method, Status, code_in};
+use super::session::{self, Requests};
 use super::streams::Exchange;
 use crate::http::error_code::ErrorCode;
 use axum::body::Body;
@@ -15,6 +16,7 @@ use doyen_auth::Permission;
 use doyen_auth::Rejection;
 use doyen_auth::audit::{Entry, Outcome};
 use doyen_auth::caller::Caller;
+use doyen_service::contexts::personal;
 use doyen_service::limits::{Share, charge};
 use doyen_service::{Error, Overload};
 use hyper::body::Incoming;
@@ -24,6 +26,10 @@ use std::sync::Arc;
 const CONTEXT: &str = "context";
 /// Carries the driver's token; `doyen.host.ConnectService` checks it.
 const TOKEN: &str = "doyen-token";
+/// With these two, `doyen.host.ConnectClients` refuses a session that it has ended. The second also says
+/// that the users of sessions are logins.
+const SESSION: &str = "doyen-session";
+const USER: &str = "doyen-user";
 /// Other headers may hold the client's credentials, and the driver runs the code of other users.
 const PASSED_HEADERS: [&str; 3] = ["grpc-timeout", "grpc-accept-encoding", "user-agent"];
 
@@ -36,6 +42,8 @@ struct Refusal {
     reason: Option<String>,
     /// The cause of an overload, and the seconds after which to try again.
     overload: Option<(Overload, u32)>,
+    /// The call's session, if that has ended.
+    ended_session: Option<String>,
 }
 
 pub(super) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Body> {
@@ -46,18 +54,24 @@ pub(super) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> R
     let name = method.map_or("other", |method| method.name);
     let call = CountedCall::begin(&client.app.connect, name);
     let mut caller = Caller::default();
-    let status = match admit(&client, &head, method, &mut caller).await {
-        Ok((link, memory)) => {
+    let status = match admit(&client, &head, body, method, &mut caller).await {
+        Ok((link, memory, body)) => {
+            let session = body.session().map(|id| (SESSION, id.to_owned()));
+            let user = caller.name().map(|user| (USER, user_id(user)));
             let binding = Binding::new(caller.name(), link.offer.message_bytes_max);
             let mut exchange = Exchange::new(client, link, memory);
             let body = exchange.requests(body, binding);
-            match send(&head, body, &mut exchange).await {
+            match send(&head, session.into_iter().chain(user), body, &mut exchange).await {
                 Ok(response) => return pass_back(response, exchange, call),
                 Err(status) => status,
             }
         }
         Err(refusal) => {
             audit(&client, &head, &caller, Some(&refusal)).await;
+            if let Some(id) = refusal.ended_session {
+                call.end(refusal.status.code as u8);
+                return session::response_after_end(method, &id);
+            }
             if let Some((cause, retry_after)) = refusal.overload {
                 client.app.extras.meters.count_overload(cause);
                 call.end(refusal.status.code as u8);
@@ -78,9 +92,10 @@ pub(super) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> R
 async fn admit(
     client: &Client,
     head: &Parts,
+    body: Incoming,
     method: Option<Method>,
     caller: &mut Caller,
-) -> Result<(Link, Share), Refusal> {
+) -> Result<(Link, Share, Requests), Refusal> {
     let media_type = head.headers.get(CONTENT_TYPE).map(|value| value.as_bytes());
     let is_grpc = matches!(
         media_type,
@@ -100,20 +115,35 @@ async fn admit(
         let text = "the gateway passes on only the methods of Spark Connect 3.5 to 4.3";
         Code::Unimplemented.because(text)
     })?;
-    let context = context_of(head).ok_or_else(|| {
-        Code::InvalidArgument.because("name one context in the URL: sc://HOST:PORT/;context=NAME")
-    })?;
+    let context = context_of(head);
+    if context.is_none() && !is_personal(client, head) {
+        let text = "name one context in the URL: sc://HOST:PORT/;context=NAME";
+        return Err(Code::InvalidArgument.because(text).into());
+    }
     let limits = &client.app.service.limits;
     let memory = limits.memory.empty_share(Some(caller.owner()));
     // A call that ends other work must not fail because that work holds the memory.
     if !method.ends_work() {
         charge(&memory, WINDOW_BYTES as usize)?;
     }
-    let (link, is_new) = client.link(caller, context, &head.headers).await?;
+    let body = client.unless_stalled(Requests::begin(body)).await??;
+    let session = body.session();
+    let link = client.link(caller, Destination { context, session }, &head.headers);
+    let (link, is_new) = link.await.map_err(|why| match why {
+        NoLink::Failed(error) => error.into(),
+        NoLink::SessionEnded => Refusal {
+            ended_session: session.map(str::to_owned),
+            ..session::ended().into()
+        },
+    })?;
     if is_new || method.is_audited {
         audit(client, head, caller, None).await;
     }
-    Ok((link, memory))
+    Ok((link, memory, body))
+}
+
+fn is_personal(client: &Client, head: &Parts) -> bool {
+    !head.headers.contains_key(CONTEXT) && personal::are_enabled(&client.app.service)
 }
 
 fn context_of(head: &Parts) -> Option<&str> {
@@ -124,6 +154,7 @@ fn context_of(head: &Parts) -> Option<&str> {
 
 async fn send(
     head: &Parts,
+    own_headers: impl Iterator<Item = (&'static str, String)>,
     body: Body,
     exchange: &mut Exchange,
 ) -> Result<Response<Incoming>, Status> {
@@ -131,6 +162,9 @@ async fn send(
         .header(CONTENT_TYPE, MEDIA_TYPE)
         .header(TE, "trailers")
         .header(TOKEN, &exchange.link.offer.token);
+    for (name, value) in own_headers {
+        request = request.header(name, value);
+    }
     for name in PASSED_HEADERS {
         if let Some(value) = head.headers.get(name) {
             request = request.header(name, value);
@@ -164,13 +198,14 @@ async fn audit(client: &Client, head: &Parts, caller: &Caller, refusal: Option<&
         (Some(_), None) => Outcome::Failed,
         (Some(_), Some(_)) => Outcome::Refused,
     };
+    let personal = is_personal(client, head).then(|| personal::name(caller));
     let entry = Entry {
         address: None,
         caller,
         claimed_user: None,
         method: head.method.as_str(),
         path: head.uri.path(),
-        context: context_of(head),
+        context: context_of(head).or(personal.as_deref()),
         job: None,
         detail: None,
         status: refusal.map_or(200, |refusal| http_status(refusal.status.code)),
@@ -204,6 +239,7 @@ impl From<Status> for Refusal {
             status,
             reason: None,
             overload: None,
+            ended_session: None,
         }
     }
 }
@@ -216,7 +252,10 @@ impl From<Error> for Refusal {
             }
             Error::NotTheOwner(_) => (Code::NotFound, Some(NOT_THE_OWNER.to_owned())),
             Error::NotFound(_) => (Code::NotFound, None),
-            Error::Invalid(_) => (Code::FailedPrecondition, None),
+            Error::Invalid(_) | Error::SettingLocked(_) | Error::ContextFailed(_) => {
+                (Code::FailedPrecondition, None)
+            }
+            Error::QuotaExceeded(_) => (Code::ResourceExhausted, None),
             Error::Overloaded { .. } => (Code::Unavailable, None),
             _ if error.is_transient() => {
                 // Clients retry silently for minutes.
@@ -236,6 +275,7 @@ impl From<Error> for Refusal {
             status,
             reason,
             overload,
+            ended_session: None,
         }
     }
 }
@@ -271,6 +311,7 @@ impl From<Rejection> for Refusal {
             status,
             reason,
             overload: None,
+            ended_session: None,
         }
     }
 }

@@ -108,6 +108,19 @@ pub(super) fn code_in(headers: &HeaderMap) -> Option<u8> {
     headers.get(STATUS)?.to_str().ok()?.parse().ok()
 }
 
+/// A protobuf field of the wire type 2: a string or a message.
+pub(super) fn field(number: u8, content: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![(number << 3) | 2];
+    let mut length = content.len();
+    while length >= 0x80 {
+        bytes.push(length.to_le_bytes()[0] | 0x80);
+        length >>= 7;
+    }
+    bytes.push(length.to_le_bytes()[0]);
+    bytes.extend_from_slice(content);
+    bytes
+}
+
 /// Follows the messages of a stream: each has a flag, its length in four bytes, and its content.
 #[derive(Default)]
 pub(super) struct Framing {

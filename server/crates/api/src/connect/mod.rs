@@ -12,6 +12,9 @@
 //! connection within 5 s. So does the idle timeout, if a connection answers no ping or has no
 //! admitted call. `X-Forwarded-For` is ignored on this port.
 //!
+//! A call that names no context goes to its caller's personal one. A call of a session that began in
+//! another driver is refused, since Spark would go on in an empty session.
+//!
 //! The audit log has every refusal, the first call of a connection to a context, and each
 //! `ExecutePlan`, `AddArtifacts`, `Interrupt`, `CloneSession` and `ReleaseSession`.
 
@@ -20,6 +23,7 @@ mod call;
 mod client;
 mod counters;
 mod grpc;
+mod session;
 mod streams;
 
 pub(crate) use counters::Counters;
@@ -63,6 +67,18 @@ pub struct Port {
     pub https: Option<Https>,
     /// TLS towards drivers.
     pub cluster_tls: Option<ServerTls>,
+}
+
+/// What the REST API needs to reach the sessions in drivers.
+pub(crate) struct Gateway {
+    pub(crate) cluster_tls: Option<ServerTls>,
+}
+
+impl Gateway {
+    pub(crate) fn of(port: &Port) -> Self {
+        let cluster_tls = port.cluster_tls.clone();
+        Self { cluster_tls }
+    }
 }
 
 /// Serves until the process exits. Nothing is drained: clients reattach at another server.

@@ -4,6 +4,7 @@ use super::binding::Binding;
 use super::client::{Client, Link};
 use super::counters::CountedCall;
 use super::grpc::{Code, Framing, Status, code_in};
+use super::session::Requests;
 use axum::body::Body;
 use bytes::Bytes;
 use doyen_service::limits::Share;
@@ -14,7 +15,6 @@ use std::convert::Infallible;
 use std::error::Error as _;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
-use tokio::time::timeout;
 
 /// What both directions share.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl Exchange {
     }
 
     /// The client's messages, bound to its login.
-    pub(super) fn requests(&self, body: Incoming, binding: Binding) -> Body {
+    pub(super) fn requests(&self, body: Requests, binding: Binding) -> Body {
         let start = (self.clone(), body, binding);
         Body::from_stream(stream::try_unfold(start, |mut state| async move {
             let (exchange, body, binding) = &mut state;
@@ -97,24 +97,24 @@ impl Exchange {
 
     async fn next_request(
         &self,
-        body: &mut Incoming,
+        body: &mut Requests,
         binding: &mut Binding,
     ) -> Result<Option<Vec<u8>>, Status> {
-        let limit = self.client.idle_timeout();
-        let frame = timeout(limit, body.frame()).await.map_err(|_| {
-            let seconds = limit.as_secs();
-            Code::DeadlineExceeded.because(format!("the request has stalled for {seconds} s"))
-        })?;
-        let frame = frame.transpose();
-        let frame = frame.map_err(|_| Code::Cancelled.because("the client has left"))?;
-        let Some(bytes) = frame.as_ref().and_then(Frame::data_ref) else {
-            return binding.finish().map(|()| None);
-        };
+        let mut bytes = Bytes::from(std::mem::take(&mut body.start));
+        if bytes.is_empty() {
+            let frame = self.client.unless_stalled(body.rest.frame()).await?;
+            let frame = frame.transpose();
+            let frame = frame.map_err(|_| Code::Cancelled.because("the client has left"))?;
+            let Some(data) = frame.and_then(|frame| frame.into_data().ok()) else {
+                return binding.finish().map(|()| None);
+            };
+            bytes = data;
+        }
         let counters = &self.client.app.connect;
         counters
             .request_bytes
             .fetch_add(bytes.len() as u64, Relaxed);
-        binding.rewrite(bytes).map(Some)
+        binding.rewrite(&bytes).map(Some)
     }
 
     fn pass(&self, bytes: &Bytes, framing: &mut Framing) {

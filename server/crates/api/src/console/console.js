@@ -433,7 +433,8 @@ onSubmit("query", (form) => {
   const fields = [form.parameters, form.conf, form.variables, form.env].filter(Boolean);
   const objects = fields.map((field) => `"${field.name}":${field.value.trim() || "{}"}`);
   const body = `{${objects.join(",")},"sql":${JSON.stringify(form.sql.value)}}`;
-  return submit(`/contexts/${encodeURIComponent(form.context.value)}/sql`, body, "/console/sql?job=");
+  const context = form.context.value && `/contexts/${encodeURIComponent(form.context.value)}`;
+  return submit(`${context}/sql`, body, "/console/sql?job=");
 });
 
 byId("query")?.addEventListener("keydown", (event) => {

@@ -12,7 +12,7 @@ use doyen_core::records::context::{ContextRecord, ContextState};
 use doyen_core::records::job::{JobRecord, JobState, Payload};
 use doyen_jobs::connect;
 use doyen_service::Error;
-use doyen_service::contexts::VisibleContext;
+use doyen_service::contexts::{VisibleContext, personal};
 use doyen_service::jobs::{self, rows};
 use doyen_stores::records::error_of;
 use doyen_stores::rows::values::type_name;
@@ -44,7 +44,7 @@ pub(super) async fn page(app: &App, request: &ApiRequest) -> Result<Markup, Fail
     };
     Ok(html! {
         h1 { "SQL" }
-        section class="card" { (form(caller, &contexts, job.as_ref())) }
+        section class="card" { (form(caller, &contexts, job.as_ref(), personal::are_enabled(&app.service))) }
         div id="outcome" data-live { (outcome) }
     })
 }
@@ -55,7 +55,12 @@ fn has_own_spark(context: &ContextRecord) -> bool {
 }
 
 /// It shows the job's query, so that it can be changed and run again.
-fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -> Markup {
+fn form(
+    caller: &Caller,
+    contexts: &[VisibleContext],
+    job: Option<&JobRecord>,
+    has_personal: bool,
+) -> Markup {
     let config = match job.map(|job| (job.sync, &job.config)) {
         Some((false, Payload::Inline(text))) => serde_json::from_str(text).unwrap_or_default(),
         _ => Value::Null,
@@ -71,11 +76,15 @@ fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -
         .clone()
         .filter(|context| caller.right_to(&context.owner).is_some())
         .find(|context| caller.may_access(&context.record.user));
+    let own = own.filter(|_| !has_personal);
     let own = own.map(|context| context.name.as_str());
     let running: Vec<&str> = running.map(|context| context.name.as_str()).collect();
+    // Under its name, a personal context is not created again after its idle timeout.
+    let personal = has_personal.then(|| caller.stored_name(&personal::name(caller)));
     let chosen = job.map(|job| job.context_name.as_str());
+    let chosen = chosen.filter(|name| personal.as_deref() != Some(name));
     html! {
-        @if running.is_empty() && caller.has(Permission::ContextsRead) {
+        @if running.is_empty() && !has_personal && caller.has(Permission::ContextsRead) {
             p id="no-context" class="notice warn" {
                 "No running context can run SQL. " a href="/console/contexts" { "Create one" } " with Spark."
             }
@@ -89,7 +98,8 @@ fn form(caller: &Caller, contexts: &[VisibleContext], job: Option<&JobRecord>) -
             }
             label {
                 "Context"
-                input name="context" list="context-names" required value=[chosen.or(own)];
+                input name="context" list="context-names" required[!has_personal]
+                    placeholder=[has_personal.then_some("your own")] value=[chosen.or(own)];
                 datalist id="context-names" data-live { @for name in &running { option value=(name) {} } }
             }
             label {

@@ -3,6 +3,7 @@
 mod applications;
 mod binaries;
 mod cluster;
+mod connect_sessions;
 mod contexts;
 mod data;
 mod drains;

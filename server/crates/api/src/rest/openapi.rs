@@ -82,6 +82,7 @@ same key, at any server. |";
     cluster::Cluster,
     super::drains::DrainReport,
     cluster::Readiness,
+    super::connect_sessions::ConnectSession,
     contexts::ContextConfig,
     contexts::ContextReport,
     contexts::ListedContext,

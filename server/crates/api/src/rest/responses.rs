@@ -5,6 +5,7 @@
 
 pub use super::applications::{ApplicationFile, Upload};
 pub use super::binaries::{Binary, BinaryVersion};
+pub use super::connect_sessions::{ConnectQuery, ConnectSession};
 pub use super::contexts::{ContextReport, ContextState, ListedContext};
 pub use super::data::{ListedData, StoredData};
 pub use super::grants::GrantList;

@@ -10,8 +10,8 @@
 //! methods of a path in the order of their rows.
 
 use super::{
-    applications, binaries, cluster, contexts, data, drains, events, grants, jobs, logs, metrics,
-    openapi, quotas, spares, tokens,
+    applications, binaries, cluster, connect_sessions, contexts, data, drains, events, grants,
+    jobs, logs, metrics, openapi, quotas, spares, tokens,
 };
 use crate::description::Description;
 use crate::http::reply::{self, Outcome};
@@ -152,8 +152,16 @@ routes! {
         jobs::fetched::get(app, request).await, jobs::fetched::describe();
     SubmitQuery: POST "/contexts/{name}/sql", Some(JobsStart), Plain, Json, Charged,
         jobs::query::submit(app, request, body).await, jobs::openapi::query();
+    SubmitPersonalQuery: POST "/sql", Some(JobsStart), Plain, Json, Charged,
+        jobs::query::submit(app, request, body).await, jobs::openapi::personal_query();
     GetJobRows: GET "/jobs/{id}/rows", Some(JobsRead), Plain, Stream, Free,
         jobs::rows::get(app, request).await, jobs::openapi::rows();
+    ListConnectSessions: GET "/connect/sessions", Some(JobsRead), List, Json, Free,
+        connect_sessions::list(app, request).await, connect_sessions::describe_list();
+    EndConnectSession: DELETE "/connect/sessions/{id}", Some(JobsDelete), Stop, Json, Free,
+        connect_sessions::end(app, request).await, connect_sessions::describe_end();
+    KillConnectQuery: DELETE "/connect/queries/{id}", Some(JobsDelete), Stop, Json, Free,
+        connect_sessions::kill(app, request).await, connect_sessions::describe_kill();
 
     // Data files
     ListData: GET "/data", Some(DataRead), List, Json, Free,

@@ -1,7 +1,8 @@
 //! Context settings in the server's file: `spark.context-settings`, `spark.contexts.NAME` and the
-//! templates of `doyen.spares`.
+//! templates of `doyen.spares` and of personal contexts.
 
 use super::{Flat, HIDDEN, NAME_CHARS_MAX, SettingError, restart, spare, warning};
+use crate::features::personal;
 use crate::features::spares::{APPLICATIONS, POOLS};
 use crate::hocon::value::{Located, Tree};
 use crate::hocon::{Document, Hidden};
@@ -40,10 +41,13 @@ pub(crate) fn keep_hidden(document: &mut Document, hidden: Vec<Hidden>, report: 
 /// An invalid default would fail every context, so it is an error. An invalid setting of one context
 /// leaves a server that works.
 pub(crate) fn check(document: &Document, report: &mut Report) {
-    if let Some(block) = document.root.get(&["spark", "context-settings"]) {
+    for of_all in [DEFAULTS, personal::SETTINGS] {
+        let Some(block) = document.root.get(&of_all.split('.').collect::<Vec<_>>()) else {
+            continue;
+        };
         for_each_setting(block, "", &mut |name, value| {
             let place = document.sources.place(value.origin);
-            let key = format!("{DEFAULTS}.{name}");
+            let key = format!("{of_all}.{name}");
             // The table of keys has checked it, unless it is quoted.
             let is_nested = block.get(&name.split('.').collect::<Vec<_>>()) == Some(value);
             if is_nested && keys::row(&key).is_some_and(|row| row.key == key) {
@@ -55,7 +59,7 @@ pub(crate) fn check(document: &Document, report: &mut Report) {
                     .extend(warning.map(|text| format!("{place}: {text}"))),
                 Err(error) => report.errors.push(Problem {
                     place: Some(place),
-                    key: Some(DEFAULTS.to_owned()),
+                    key: Some(of_all.to_owned()),
                     message: error.to_string(),
                 }),
             }

@@ -42,7 +42,8 @@ pub const HIDDEN: &str =
 // | `cp`, `dependent-jar-uris` | | [jars for all jobs](../jobs/dependencies.md#libraries-in-a-shared-context): uploaded names and URIs |
 // | `python.executable`, `python.paths` | `python3` | the Python of jobs; more entries of `PYTHONPATH` |
 // | `spark.proxy.user` | | as `spark-submit --proxy-user`; with [proxy users](../operations/permissions.md#proxy-users) always the caller |
-// | `spark.session.hive.enabled` | off; on with a session factory, as in spark-jobserver | Hive support |
+// | `spark.session.hive.enabled` | on | Hive support, and so [tables that last](../jobs/tables.md); an application's own context has what its code asks for |
+// | `doyen.sql.login-is-current-user` | on | whether `current_user()` is the login of whoever runs the query, and not the account of Spark's process |
 // | `stop-context-on-job-error` | off; on with `StreamingContextFactory` | the first failed job ends the context |
 // | `spark.submit.deployMode` | the server's, else `client` | `cluster` runs its driver [on a worker](../operations/cluster-mode.md); see there for `spark.master.rest.port` and `spark.master.ui.port` |
 // | `doyen.placement` | `spread` | [which server launches its driver](../operations/contexts.md#placement) |
@@ -64,14 +65,17 @@ pub const HIDDEN: &str =
 // | `doyen.class-path`, `doyen.defaulted`, `doyen.defaults`, `doyen.demand`, `doyen.supplied`, `doyen.warnings`, `doyen.spare-*` | | the server stores them itself, and ignores given values. Where uploads are [private](../operations/permissions.md#uploads), a request with `doyen.class-path` is refused, unless the caller has `all-users` |
 
 const ENGINES: [&str; 2] = ["spark", "process"];
-const FLAGS: [&str; 7] = [
+pub const HIVE: &str = "spark.session.hive.enabled";
+pub const LOGIN_IS_CURRENT_USER: &str = "doyen.sql.login-is-current-user";
+const FLAGS: [&str; 8] = [
     "doyen.application.exact",
     "doyen.class-data-sharing",
     "doyen.link-files",
     "doyen.sql.keep-caches",
     "doyen.validate",
     "stop-context-on-job-error",
-    "spark.session.hive.enabled",
+    HIVE,
+    LOGIN_IS_CURRENT_USER,
 ];
 const LIMITS: [&str; 3] = ["doyen.idle-timeout", "doyen.max-age", time_limit::SETTING];
 const NAMED_OBJECT_TIMEOUT: &str = "doyen.named-object-creation-timeout";

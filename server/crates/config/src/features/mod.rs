@@ -17,6 +17,7 @@ pub mod locks;
 pub mod memory;
 pub(crate) mod object_stores;
 pub(crate) mod observe;
+pub mod personal;
 pub mod projects;
 pub mod quotas;
 pub mod recorder;
@@ -48,6 +49,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static KeyDoc> {
         memory::KEYS,
         object_stores::KEYS,
         observe::KEYS,
+        personal::KEYS,
         projects::KEYS,
         quotas::KEYS,
         recorder::KEYS,

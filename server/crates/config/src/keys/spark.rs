@@ -261,6 +261,18 @@ pub(super) const KEYS: &[KeyDoc] = &[
          cluster.",
     ),
     key(
+        "spark.context-settings.spark.session.hive.enabled",
+        Switch,
+        "false",
+        "Hive support in contexts without a session factory, so that their tables last.",
+    ),
+    key(
+        "spark.context-settings.doyen.sql.login-is-current-user",
+        Switch,
+        "false",
+        "Spark's `current_user()` is the login, and not the account of Spark's process.",
+    ),
+    key(
         "spark.context-settings.python.executable",
         Name,
         "python3",

@@ -143,6 +143,11 @@ impl DefaultsVersion {
         self.shown_default(MASTER)
     }
 
+    /// Whether this switch among a context's settings is on by default.
+    pub fn turns_on(self, setting: &str) -> bool {
+        self.shown_default(&format!("{CONTEXT_SETTINGS}.{setting}")) == "true"
+    }
+
     fn changes(self) -> impl Iterator<Item = &'static Change> {
         CHANGES.iter().filter(move |change| change.since <= self)
     }

@@ -5,7 +5,7 @@ use super::Condition::{Always, Logins, LoopbackOrLogins};
 use super::DefaultsVersion::V0_6;
 use super::NewDefault::{SparkSettings, Unset, Value};
 use super::{Change, MASTER};
-use crate::features::{runs, spark_ui};
+use crate::features::{personal, runs, spark_ui};
 
 /// In the order of their versions. The default before a key's first row is in the table of keys.
 pub const CHANGES: &[Change] = &[
@@ -60,6 +60,27 @@ pub const CHANGES: &[Change] = &[
         default: Value("auto"),
         condition: Always,
         effect: "They are also queued while a server's drivers would exceed the memory of its host.",
+    },
+    Change {
+        since: V0_6,
+        key: personal::ENABLED,
+        default: Value("true"),
+        condition: Always,
+        effect: "SQL and Spark Connect need no context: each user gets their own.",
+    },
+    Change {
+        since: V0_6,
+        key: "spark.context-settings.spark.session.hive.enabled",
+        default: Value("true"),
+        condition: Always,
+        effect: "Contexts have Hive's catalog, so tables last on one host.",
+    },
+    Change {
+        since: V0_6,
+        key: "spark.context-settings.doyen.sql.login-is-current-user",
+        default: Value("true"),
+        condition: Always,
+        effect: "current_user() is the login, and not the account of Spark's process.",
     },
     Change {
         since: V0_6,

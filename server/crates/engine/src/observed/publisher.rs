@@ -1,4 +1,4 @@
-//! Copies progress and named objects from the JVM to the store, and drops objects on request.
+//! Copies progress, sessions and named objects from the JVM to the store, and drops objects on request.
 
 use super::pace::Pace;
 use crate::driver_launcher::DriverLauncher;
@@ -10,7 +10,7 @@ use doyen_core::store::transaction::Change;
 use doyen_runtime::host::watch_store;
 use doyen_stores::logs::SharedStores;
 use doyen_stores::logs::status::{
-    ObjectList, ObjectsRecord, Progress, ProgressRecord, objects_key, progress_key,
+    ConnectSession, ObjectList, ObjectsRecord, Progress, ProgressRecord, objects_key, progress_key,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -26,13 +26,16 @@ const REREAD_AFTER: Duration = Duration::from_millis(4_500);
 /// Beyond this, events wait in the store's watch.
 const CHANGES_MAX: usize = 16;
 
+/// The progress of jobs, and the sessions of Spark Connect.
+type Work = (BTreeMap<JobId, Progress>, Vec<ConnectSession>);
+
 pub(super) struct Publisher {
     launcher: Arc<DriverLauncher>,
     stores: SharedStores,
     context: ContextId,
     attempt: IntentNumber,
     /// What the store holds; `None` while that is not known. Its lock admits one writer.
-    progress: tokio::sync::Mutex<Option<BTreeMap<JobId, Progress>>>,
+    progress: tokio::sync::Mutex<Option<Work>>,
     objects: Mutex<Option<ObjectList>>,
 }
 
@@ -138,7 +141,8 @@ impl Publisher {
             self.stores.write(&key, version, record.as_ref()).await?;
         }
         *held(&self.objects) = Some(now.named);
-        self.update_progress(&mut progress, now.progress).await
+        self.update_progress(&mut progress, (now.progress, now.sessions))
+            .await
     }
 
     /// The same without looking for requests.
@@ -150,22 +154,19 @@ impl Publisher {
             drop(progress);
             return self.publish().await;
         }
-        self.update_progress(&mut progress, now.progress).await
+        self.update_progress(&mut progress, (now.progress, now.sessions))
+            .await
     }
 
-    async fn update_progress(
-        &self,
-        stored: &mut Option<BTreeMap<JobId, Progress>>,
-        jobs: BTreeMap<JobId, Progress>,
-    ) -> anyhow::Result<()> {
-        if stored.take().as_ref() != Some(&jobs) {
-            self.write_progress(&jobs).await?;
+    async fn update_progress(&self, stored: &mut Option<Work>, now: Work) -> anyhow::Result<()> {
+        if stored.take().as_ref() != Some(&now) {
+            self.write_progress(&now).await?;
         }
-        *stored = Some(jobs);
+        *stored = Some(now);
         Ok(())
     }
 
-    async fn write_progress(&self, jobs: &BTreeMap<JobId, Progress>) -> anyhow::Result<()> {
+    async fn write_progress(&self, (jobs, sessions): &Work) -> anyhow::Result<()> {
         let key = progress_key(&self.stores.layout, &self.context);
         let stored = self.stores.read::<ProgressRecord>(&key).await?;
         if stored
@@ -174,9 +175,10 @@ impl Publisher {
         {
             return Ok(());
         }
-        let record = (!jobs.is_empty()).then(|| ProgressRecord {
+        let record = (!jobs.is_empty() || !sessions.is_empty()).then(|| ProgressRecord {
             attempt: self.attempt,
             jobs: jobs.clone(),
+            sessions: sessions.clone(),
         });
         let version = stored.map(|stored| stored.version);
         let written = self.stores.write(&key, version, record.as_ref());

@@ -36,6 +36,7 @@ const HANDSHAKES_MAX: usize = 64;
 const TUNNELS_MAX: usize = 256;
 const UI_REQUESTS_MAX: usize = 128;
 const UI_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 128 * 1024;
 /// The pause after a failed accept or write to the store.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -148,24 +149,30 @@ impl Relay {
     ) {
         let mut handshakes = JoinSet::new();
         let mut tunnels = JoinSet::new();
-        let mut ui_requests = JoinSet::new();
+        let mut requests = JoinSet::new();
         let mut work: Option<Work<'_>> = None;
         loop {
             tokio::select! {
                 biased;
                 Some(_) = tunnels.join_next() => {}
-                Some(_) = ui_requests.join_next() => {}
+                Some(_) = requests.join_next() => {}
                 Some(shaken) = handshakes.join_next() => match shaken {
                     Ok(Some((tunnel, Purpose::Connect))) => {
                         let admitted = self.admit(tunnels.len()).map(|()| Arc::clone(launcher));
                         tunnels.spawn(relay(tunnel, admitted));
                     }
+                    Ok(Some((tunnel, Purpose::Stop))) => {
+                        pace.note_activity();
+                        if requests.len() < 2 * UI_REQUESTS_MAX {
+                            requests.spawn(stop(tunnel, Arc::clone(launcher)));
+                        }
+                    }
                     Ok(Some((tunnel, Purpose::Ui))) => {
-                        let port = match ui_requests.len() < UI_REQUESTS_MAX {
+                        let port = match requests.len() < UI_REQUESTS_MAX {
                             true => launcher.view().ui_port(),
                             false => Err(NoUi::Busy),
                         };
-                        ui_requests.spawn(relay_ui(tunnel, port));
+                        requests.spawn(relay_ui(tunnel, port));
                     }
                     Ok(None) | Err(_) => {}
                 },
@@ -266,6 +273,16 @@ async fn relay(
     let jvm = TcpStream::connect((Ipv4Addr::LOCALHOST, service.port)).await?;
     tunnel::send(&mut tunnel, &Ok::<_, String>(service.offer)).await?;
     join(tunnel, jvm).await
+}
+
+async fn stop(mut tunnel: Tunnel, launcher: Arc<DriverLauncher>) -> io::Result<()> {
+    let exchange = async {
+        tunnel::send(&mut tunnel, &()).await?;
+        let request = tunnel::receive(&mut tunnel).await?;
+        let is_found = launcher.stop_in_connect(&request).await;
+        tunnel::send(&mut tunnel, &is_found.unwrap_or(false)).await
+    };
+    timeout(STOP_TIMEOUT, exchange).await?
 }
 
 async fn relay_ui(mut tunnel: Tunnel, port: Result<u16, NoUi>) -> io::Result<()> {

@@ -16,6 +16,7 @@ use doyen_core::records::job::{JobError, JobRefusal};
 use doyen_stores::logs::status::Inspection;
 use doyen_stores::logs::summary::Summary;
 use doyen_support::hex::random_secret;
+use doyen_support::net::tunnel::Stop;
 use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -125,6 +126,9 @@ enum HostEvent {
     Connect {
         result: Result<ConnectService, String>,
     },
+    StoppedInConnect {
+        found: bool,
+    },
     Cancelled {
         job: JobId,
         active: bool,
@@ -146,6 +150,7 @@ struct Waiters {
     inspected: VecDeque<oneshot::Sender<Inspection>>,
     pieces: BTreeMap<JobId, oneshot::Sender<WrittenPiece>>,
     connect: Vec<oneshot::Sender<Result<ConnectService, String>>>,
+    stopped_in_connect: VecDeque<oneshot::Sender<bool>>,
 }
 
 /// Where the JVM finds the driver. It listens until the JVM has shown the secret.
@@ -311,6 +316,15 @@ impl Host {
         answered.await.ok()
     }
 
+    /// Whether the session or query was there to end. `None` if the host ends.
+    pub(super) async fn stop_in_connect(&self, request: &Stop) -> Option<bool> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(&Command::StopInConnect(request), |waiting| {
+            waiting.stopped_in_connect.push_back(answer);
+        });
+        answered.await.ok()
+    }
+
     /// A command without an answer. A host that is gone needs none.
     pub(super) fn send(&self, command: &Command<'_>) {
         let _ = self.commands.send(line(command));
@@ -372,6 +386,9 @@ impl Follower {
             }
             HostEvent::Connect { result } => {
                 let _ = waiting.connect.pop()?.send(result);
+            }
+            HostEvent::StoppedInConnect { found } => {
+                let _ = waiting.stopped_in_connect.pop_front()?.send(found);
             }
             HostEvent::Cancelled { job, active } => {
                 let at = waiting.cancelled.iter().position(|(id, _)| *id == job)?;

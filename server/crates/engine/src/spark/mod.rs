@@ -17,6 +17,7 @@ mod conf;
 mod connect;
 mod context_config;
 mod context_files;
+mod current_user;
 mod host;
 mod installation;
 mod jvm_job;
@@ -58,6 +59,7 @@ use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError, JobRecord, 
 use doyen_core::records::job_kind::JobKind;
 use doyen_core::records::orphans::settings_object;
 use doyen_stores::logs::status::Inspection;
+use doyen_support::net::tunnel::Stop;
 use host::{Host, Ready, Rendezvous};
 use placed::PlacedJvm;
 use project::Interpreter;
@@ -188,11 +190,20 @@ impl SparkEngine {
         })
     }
 
-    /// Gives later jobs the name and the settings of the spare's owner.
-    pub(super) fn adopt(&self, context: &ContextRecord, settings: &RequestSettings) {
+    /// Gives later jobs the name, the settings and the tables of the spare's owner.
+    pub(super) fn adopt(
+        &self,
+        base: &EngineBase,
+        context: &ContextRecord,
+        settings: &RequestSettings,
+    ) {
         let config = context_config::of(context, settings);
+        // Without it, each statement that creates a table warns of its loss.
+        let warehouse = tables::warehouse(&base.folder, context, settings)
+            .inspect_err(|error| tracing::error!("{}", error.message));
         self.host.send(&Command::Adopt {
             context_config: &config,
+            warehouse: warehouse.unwrap_or_default(),
         });
         let _ = self.adopted.set(config);
     }
@@ -213,6 +224,11 @@ impl SparkEngine {
     /// Starts Spark Connect's service, unless it runs. `None` if the JVM ends before it answers.
     pub(super) async fn start_connect(&self) -> Option<Result<ConnectService, String>> {
         self.host.start_connect(&self.connect).await
+    }
+
+    /// Whether the session or query was there to end. `None` if the JVM ends before it answers.
+    pub(super) async fn stop_in_connect(&self, request: &Stop) -> Option<bool> {
+        self.host.stop_in_connect(request).await
     }
 
     /// Deletes a copy that no job will use again.
@@ -242,6 +258,9 @@ impl SparkEngine {
         control: JobControl,
         running: impl AsyncFnOnce(),
     ) -> JobEnd {
+        if self.own.is_none() {
+            current_user::announce(&self.host, base, &job.id, current_user::of(base, job));
+        }
         if self.own.is_some() || job.kind().is_application() {
             return application::run(self, base, job, files, control, running).await;
         }

@@ -82,6 +82,7 @@ pub(super) async fn run(
         piece_bytes_max: PIECE_BYTES_MAX,
         bytes_max: run.bytes_max,
         too_large: result_limit::exceeded(run.bytes_max),
+        user: &job.user,
     });
     let kept = run
         .follow(&task, control, running)

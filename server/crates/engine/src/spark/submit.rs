@@ -9,7 +9,7 @@ use super::jvm_part::JvmPart;
 use super::python::Python;
 use super::secrets::{REDACTION, check_in_client_mode, is_file_system_secret, is_late};
 use super::site_files::SiteDefaults;
-use super::{JAR, adjustments, context_config, failed, is_for_application};
+use super::{JAR, adjustments, context_config, current_user, failed, is_for_application, tables};
 use crate::base::EngineBase;
 use crate::environment::{DATA_FILES, POD, PROGRAM};
 use crate::java_options::{java_property, kerberos_option};
@@ -17,10 +17,10 @@ use crate::keeper::protocol::{AnswerChannel, ChildInput, ChildOutput, ChildSpec}
 use crate::managers::spark_submit::{is_padded, properties_text};
 use crate::result::RESULT_BYTES_MAX;
 use doyen_auth::engine_user::{Access, share};
+use doyen_config::context_settings::HIVE;
 use doyen_core::records::job::{BinaryType, ClassPathEntry, JobError};
 use doyen_core::records::server_state::ClassPathItem;
 use doyen_jobs::context_files::{LINK_FILES, StoredFile};
-use doyen_jobs::warehouse;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -165,7 +165,7 @@ impl Submission<'_> {
         let libraries = self.part.libraries.iter().filter(|_| !is_application);
         let mut class_path: Vec<String> = libraries.map(|l| text_of(l)).collect();
         class_path.extend(self.class_path().await?);
-        let hive = "spark.session.hive.enabled";
+        let hive = settings.switch(HIVE);
         let missing = "Scala and Java jobs need the job API, which is not installed on this host \
                        for this Spark: run `doyen jvm install` there, then create the context again";
         Ok(Start {
@@ -189,7 +189,9 @@ impl Submission<'_> {
             factory: settings.factory(),
             factory_is_default: settings.state().is_defaulted("context-factory"),
             job_api_missing: self.part.libraries.is_empty().then_some(missing),
-            hive: settings.for_jobs().get(hive).map(|_| settings.flag(hive)),
+            hive: (hive || settings.has(HIVE)).then_some(hive),
+            hive_is_default: hive && !settings.has(HIVE),
+            has_logins: current_user::is_login(base),
             restarts: base.context.restart_policy().is_some(),
             keeps_caches: settings.flag("doyen.sql.keep-caches"),
             packages: base.folder.packages(),
@@ -198,7 +200,7 @@ impl Submission<'_> {
             link_folder: settings.flag(LINK_FILES).then(|| base.folder.work()),
             program: base.environment.get(PROGRAM).cloned(),
             data_files: base.environment.get(DATA_FILES).cloned(),
-            warehouse: self.warehouse()?,
+            warehouse: tables::warehouse(&base.folder, &base.context, settings)?,
             named_timeout_ms: self.named_object_timeout()?.as_millis(),
             result_bytes_max: RESULT_BYTES_MAX,
         })
@@ -225,6 +227,9 @@ impl Submission<'_> {
             // Else the tasks of Spark 4's SQL do not get the jars and files of jobs.
             defaults.push(("spark.sql.artifact.isolation.enabled", "false"));
         }
+        if is_shared && self.base.settings.switch(HIVE) {
+            defaults.push((HIVE, "true"));
+        }
         if is_shared && runs_python && has_pyspark {
             // As for an application that PySpark starts.
             defaults.extend([
@@ -243,18 +248,6 @@ impl Submission<'_> {
         let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
         let defaults = defaults.into_iter().map(owned);
         defaults.chain(self.conf.defaults.clone()).collect()
-    }
-
-    /// Hive's folder, by name and owner: only one JVM at a time can open its metastore. An ad-hoc
-    /// context has a name that is never reused, so it gets none; nor does a spare.
-    fn warehouse(&self) -> Result<Option<PathBuf>, JobError> {
-        let context = &self.base.context;
-        if context.adhoc || context.is_spare() {
-            return Ok(None);
-        }
-        warehouse::of_owner(&self.base.folder.warehouses(), &context.name, &context.user)
-            .map(Some)
-            .map_err(|error| failed(format!("cannot choose the Hive warehouse: {error}")))
     }
 
     fn named_object_timeout(&self) -> Result<Duration, JobError> {

@@ -1,14 +1,18 @@
-//! Predicts from settings and files where a context would keep its tables. A running context judges
-//! by Spark's effective settings, in `Warehouse.scala`.
+//! Where a context keeps its tables. This predicts it from settings and files; a running context
+//! judges by Spark's effective settings, in `Warehouse.scala`.
 
-use super::{Installation, placed, site_files};
+use super::{Installation, failed, placed, site_files};
+use crate::paths::DriverFolder;
 use crate::request_settings::RequestSettings;
+use doyen_config::context_settings::HIVE;
 use doyen_core::identity::Address;
 use doyen_core::jobs::application::is_cluster_mode;
-use doyen_jobs::warehouse::wants_hive;
+use doyen_core::records::context::ContextRecord;
+use doyen_core::records::job::JobError;
+use doyen_jobs::warehouse::{self, wants_hive};
 use doyen_stores::binaries::hdfs::hive_properties;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 type Properties = BTreeMap<String, String>;
 
@@ -21,6 +25,7 @@ const REMOTE_METASTORE: [&str; 3] = [
 /// How widely a cluster spreads its drivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spread {
+    /// Or several that share their data directory.
     OneServer,
     OneHost,
     Hosts,
@@ -34,6 +39,15 @@ impl Spread {
             (_, 2..) => Self::Hosts,
             (2.., _) => Self::OneHost,
             _ => Self::OneServer,
+        }
+    }
+
+    /// The same for servers that may have the embedded store in this folder: they then all share it.
+    #[must_use]
+    pub fn in_data_dir(self, data_dir: &Path) -> Self {
+        match self {
+            Self::OneHost if data_dir.join("store/socket").exists() => Self::OneServer,
+            other => other,
         }
     }
 
@@ -89,7 +103,8 @@ impl Places {
         }
         all.retain(|_, value| !value.is_empty());
         let kind = all.get("spark.sql.catalogImplementation");
-        let has_hive = kind.map_or_else(|| wants_hive(parsed.for_jobs()), |kind| kind == "hive");
+        let is_wanted = wants_hive(parsed.for_jobs(), parsed.defaults().turns_on(HIVE));
+        let has_hive = kind.map_or(is_wanted, |kind| kind == "hive");
         let default = match has_hive && !is_configured && !is_cluster_mode(settings) {
             true => Place::DataDirectory,
             false => Place::DriverFolder,
@@ -102,6 +117,24 @@ impl Places {
             files: files(&all).unwrap_or(default),
         })
     }
+}
+
+/// Hive's folder, by name and owner: only one JVM at a time can open its metastore. A name that is never
+/// used again gets none, since no later context would find its tables.
+pub(super) fn warehouse(
+    folder: &DriverFolder,
+    context: &ContextRecord,
+    settings: &RequestSettings,
+) -> Result<Option<PathBuf>, JobError> {
+    // One that has asked for Hive keeps its files, which other catalogs may name.
+    let is_of_session =
+        warehouse::is_of_livy_session(context) && !wants_hive(settings.for_jobs(), false);
+    if context.adhoc || context.is_spare() || is_of_session {
+        return Ok(None);
+    }
+    warehouse::of_owner(&folder.warehouses(), &context.name, &context.user)
+        .map(Some)
+        .map_err(|error| failed(format!("cannot choose the Hive warehouse: {error}")))
 }
 
 /// `None` for Derby's home folder.

@@ -3,7 +3,7 @@
 //! They run as a user's query does, but are not stored as jobs, and create nothing in the session.
 
 use super::host::Host;
-use super::{failed, query};
+use super::{current_user, failed, query};
 use crate::base::EngineBase;
 use crate::job::{JobControl, JobEnd, JobFiles};
 use doyen_core::identity::JobId;
@@ -32,6 +32,7 @@ pub(super) async fn run(host: &Host, base: &EngineBase) -> Result<(), JobError> 
     let gone = watch::Sender::new(None);
     for (number, sql) in QUERIES.iter().enumerate() {
         let id = JobId::new(format!("warm-up-{number}"));
+        current_user::announce(host, base, &id, None);
         let context = &base.context;
         let job = JobRecord {
             config: Payload::Inline(json!({"doyen": {"sql": sql}}).to_string()),

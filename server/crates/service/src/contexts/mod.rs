@@ -7,6 +7,7 @@ pub mod history;
 pub(super) mod lookup;
 pub(super) mod names;
 pub mod objects;
+pub mod personal;
 pub(super) mod pool_failures;
 pub mod progress;
 pub mod reset;
@@ -236,6 +237,7 @@ pub async fn check_name(service: &Service, caller: &Caller, name: &str) -> Resul
             "context name must start with letters".to_owned(),
         ));
     }
+    personal::check_unreserved(service, caller, name)?;
     let name = names::to_create(service, caller, name).await?;
     if name.len() > NAME_BYTES_MAX {
         let length = name.len();
@@ -253,16 +255,28 @@ pub struct NewName(String);
 pub async fn create(
     service: &Service,
     caller: &Caller,
-    NewName(name): NewName,
+    name: NewName,
     settings: Layer,
     key: Option<RequestKey>,
 ) -> Result<Vec<String>, Error> {
+    let created = create_unless_taken(service, caller, &name, settings, key).await?;
+    created.ok_or_else(|| failure(service, &name.0, Answer::Call(CallOutcome::ContextExists)))
+}
+
+/// `None` if a context has that name.
+async fn create_unless_taken(
+    service: &Service,
+    caller: &Caller,
+    NewName(name): &NewName,
+    settings: Layer,
+    key: Option<RequestKey>,
+) -> Result<Option<Vec<String>>, Error> {
     caller.require(Permission::ContextsStart)?;
     let settings = settings::resolve(service, settings.for_caller(caller)).await;
     let settings = idempotency::unless_known(service, key.as_ref(), settings).await?;
     idempotency::unless_known(service, key.as_ref(), service.check_space()).await?;
     let has_pools = !service.extras.spares.pools.get().is_empty();
-    let call = creation(service, caller.owner(), &name, settings.text, key);
+    let call = creation(service, caller.owner(), name, settings.text, key);
     let repeatable = call.key.is_some().then(|| call.id.clone());
     let account = quotas::account(service, caller).await?;
     let answer = service
@@ -277,13 +291,14 @@ pub async fn create(
     match answer {
         Answer::Call(CallOutcome::ContextCreated { context: id }) => {
             let mut warnings = settings.warnings;
-            if has_pools && let Ok(Some((context, _))) = find(service, &name).await {
+            if has_pools && let Ok(Some((context, _))) = find(service, name).await {
                 warnings.extend(settings::fit::cold_start(&context).filter(|_| context.id == id));
             }
             warnings.extend(config::table_warnings(service, &id).await);
-            Ok(warnings)
+            Ok(Some(warnings))
         }
-        other => Err(failure(service, &name, other)),
+        Answer::Call(CallOutcome::ContextExists) => Ok(None),
+        other => Err(failure(service, name, other)),
     }
 }
 

@@ -6,6 +6,7 @@ pub mod content;
 pub mod fetched;
 pub mod list;
 mod locate;
+pub mod personal;
 pub mod project;
 pub mod query;
 pub mod queued;

@@ -14,6 +14,9 @@ pub use doyen_jobs::description::query_text as statements;
 /// Drivers up to 0.4.0 would ignore a [`Session`]. They run this instead of the query.
 const FOR_OLDER_DRIVERS: &str = "SELECT raise_error('the query has not run: this context was \
     started by a release of Doyen without conf, variables and env. Create the context again')";
+/// The same for drivers up to 0.5.0, and a session that has a name.
+const WITHOUT_SESSIONS: &str = "SELECT raise_error('the query has not run: this context was \
+    started by a release of Doyen whose queries share no session. Create the context again')";
 
 /// What a query's session gets before its first statement. No `Debug`: it may hold secrets.
 #[derive(Default, Deserialize, Serialize, PartialEq, Eq)]
@@ -25,6 +28,12 @@ pub struct Session {
     /// By this name every release masks all their values.
     #[serde(rename = "secretEnv")]
     pub env: BTreeMap<String, String>,
+    /// With a name it outlives the query, for later ones of the same user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The query fails if that session is gone, and does not begin a new one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub resumes: bool,
 }
 
 /// All is below `doyen`, because keys of the server's file are merged into every configuration.
@@ -36,6 +45,9 @@ pub fn config(
 ) -> String {
     let mut query = match *session == Session::default() {
         true => json!({"sql": sql, "parameters": parameters}),
+        false if session.name.is_some() => json!({
+            "sql": WITHOUT_SESSIONS, "script": sql, "parameters": parameters, "session": session,
+        }),
         false => json!({
             "sql": FOR_OLDER_DRIVERS, "statements": sql, "parameters": parameters,
             "session": session,
@@ -94,5 +106,11 @@ mod tests {
         assert_eq!(stored["doyen"]["sql"], FOR_OLDER_DRIVERS);
         assert_eq!(statements(&stored), statements(&released));
         assert!(!masked("", &stored).to_string().contains("sesame"));
+        session.name = Some("prompt".into());
+        let named = config("select 1", &json!({}), &session, None);
+        let named: Value = serde_json::from_str(&named).unwrap();
+        assert_eq!(named["doyen"]["sql"], WITHOUT_SESSIONS);
+        assert!(named["doyen"].get("statements").is_none());
+        assert_eq!(statements(&named), statements(&released));
     }
 }

@@ -61,6 +61,7 @@ pub(crate) struct CheckedSubmission<'a> {
 }
 
 /// A URL that this server may call when a job has ended.
+#[derive(Clone)]
 pub struct Callback(CallbackRecord);
 
 impl Callback {

@@ -6,7 +6,7 @@
 //! | record | written by | while |
 //! |---|---|---|
 //! | `<job or context>-log` | the driver | there is new output; older output is in the binary store |
-//! | `<context>-progress` | the driver | Spark jobs make progress |
+//! | `<context>-progress` | the driver | Spark jobs make progress, or Spark Connect has sessions |
 //! | `<context>-objects` | the driver; a server adds names to drop | there are named objects |
 //! | `<context>-connect` | the driver | it starts, if servers offer Spark Connect or Spark's UI |
 //! | `<job>-summary` | the driver | the job runs stages |

@@ -70,6 +70,16 @@ pub enum Purpose {
     Connect,
     /// The driver replies with a `Result<(), NoUi>`.
     Ui,
+    /// The driver replies with `()`. The server sends a [`Stop`], and the driver whether it found that.
+    Stop,
+}
+
+/// Ends a session of Spark Connect, or one of its queries.
+#[derive(Serialize, Deserialize)]
+pub struct Stop {
+    pub user: String,
+    pub session: String,
+    pub query: Option<String>,
 }
 
 impl Purpose {

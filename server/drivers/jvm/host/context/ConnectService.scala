@@ -99,9 +99,15 @@ private[doyen] final class ConnectService(shared: Shared) {
       if (SPARK_VERSION.startsWith("3.")) call(ConnectSessions.cacheOfSpark3(companion), "asMap")
       else ConnectSessions.mapOfSpark4(call(companion, "sessionManager"))
     ConnectSessions.install(holders.asInstanceOf[java.util.Map[AnyRef, AnyRef]])
+    val clients = shared.connectClients
+    shared.context.addSparkListener(clients.queries)
+    if (!SPARK_VERSION.startsWith("3.")) {
+      clients.manager = Some(key => call(call(companion, "sessionManager"), "closeSession", key))
+    }
     Jobs.background("watch-connect-sessions") {
       while (!shared.context.isStopped) {
         Thread.sleep(LookEveryMs)
+        clients.look()
         shared.caches.release()
       }
     }
@@ -133,11 +139,10 @@ private[doyen] final class ConnectService(shared: Shared) {
 
   /** A `ServerInterceptor`. */
   private final class TokenCheck(token: String) extends InvocationHandler {
-    private val header = call(
-      load(s"$GrpcPackage.Metadata$$Key"),
-      "of",
-      "doyen-token",
-      constant(s"$GrpcPackage.Metadata", "ASCII_STRING_MARSHALLER"))
+    private val keys = List("token", "user", "session").map { name =>
+      val marshaller = constant(s"$GrpcPackage.Metadata", "ASCII_STRING_MARSHALLER")
+      name -> call(load(KeyClass), "of", s"doyen-$name", marshaller)
+    }.toMap
     private val peerKey = constant(s"$GrpcPackage.Grpc", "TRANSPORT_ATTR_REMOTE_ADDR")
     private val serviceKey = constant(s"$GrpcPackage.Grpc", "TRANSPORT_ATTR_LOCAL_ADDR")
     private val valueOf = load(s"$GrpcPackage.Metadata").getMethod("get", load(KeyClass))
@@ -149,15 +154,27 @@ private[doyen] final class ConnectService(shared: Shared) {
       if (method.getName != "interceptCall") method.invoke(this, Option(arguments).toSeq.flatten: _*)
       else {
         val (request, headers, next) = (arguments(0), arguments(1), arguments(2))
-        val shown = Option(valueOf.invoke(headers, header)).map(_.toString.getBytes(UTF_8))
-        if (shown.exists(MessageDigest.isEqual(_, token.getBytes(UTF_8))) || isWorker(request)) {
-          unwrapped(startCall.invoke(next, request, headers))
-        } else {
-          val status = constant(s"$GrpcPackage.Status", "UNAUTHENTICATED")
-          val described = call(status, "withDescription", "connect through a Doyen server")
-          throw call(described, "asRuntimeException").asInstanceOf[RuntimeException]
+        def header(name: String) = Option(valueOf.invoke(headers, keys(name))).map(_.toString)
+        val shown = header("token").map(_.getBytes(UTF_8))
+        if (!shown.exists(MessageDigest.isEqual(_, token.getBytes(UTF_8))) && !isWorker(request)) {
+          throw refusal("UNAUTHENTICATED", "connect through a Doyen server")
         }
+        val login = header("user").map(ConnectSessions.userName)
+        if (login.isDefined) ConnectSessions.haveLogins = true
+        // Spark 4 refuses it by itself.
+        if (SPARK_VERSION.startsWith("3.") && header("session").exists(shared.connectClients.hasEnded(login, _))) {
+          throw refusal("FAILED_PRECONDITION", SessionClosed)
+        }
+        unwrapped(startCall.invoke(next, request, headers))
       }
+
+    private def refusal(code: String, text: String): RuntimeException = {
+      val described = call(constant(s"$GrpcPackage.Status", code), "withDescription", text)
+      val error = call(described, "asRuntimeException").asInstanceOf[RuntimeException]
+      // gRPC logs it.
+      error.setStackTrace(Array.empty)
+      error
+    }
 
     private def isWorker(request: AnyRef): Boolean = {
       val attributes = attributesOf.invoke(request)
@@ -175,6 +192,9 @@ private object ConnectService {
   val GrpcPackage = "org.sparkproject.connect.grpc"
   val KeyClass = s"$GrpcPackage.Metadata$$Key"
   val MessageSizeKey = "spark.connect.grpc.maxInboundMessageSize"
+  val SessionClosed: String =
+    "[INVALID_HANDLE.SESSION_CLOSED] The session has ended: it was killed, was idle for an hour, or has " +
+      "made room for the 100 newer ones that Spark 3.5 keeps. Call spark.stop(), and create a new session."
   val PingSeconds = 60L
   val LookEveryMs = 1000L
   val ErrorCharsMax = 500

@@ -1,6 +1,9 @@
 package org.apache.spark.sql.doyen
 
+import java.net.URLDecoder
+
 import scala.collection.JavaConverters._
+import scala.util.Try
 
 import org.apache.spark.sql.SparkSession
 
@@ -16,6 +19,22 @@ object ConnectSessions {
   /** Begins the job tag of a client's operation, which the threads of its streams inherit. */
   private val OperationTag = "SparkConnect_OperationTag_"
 
+  private val UserInTag = (OperationTag + "User_(.*)_Session_.*").r
+
+  /** Whether a gateway has said that the users of sessions are logins. */
+  @volatile var haveLogins = false
+
+  /** An open session: its entry in Spark's map. */
+  final class Open(key: AnyRef, val holder: AnyRef) {
+    val id: String = Internals.read[String](holder, "sessionId")
+    val user: String = userName(Internals.read[String](holder, "userId"))
+
+    def isOpen: Boolean = holders.containsKey(key)
+
+    /** Spark 3.5 closes a session that leaves its map. */
+    def close(manager: Option[AnyRef => Unit]): Unit = manager.fold[Unit](holders.remove(key))(_(key))
+  }
+
   /** Spark's own map of `SessionHolder`s. To read its values does not keep a session alive. */
   @volatile private var holders: java.util.Map[AnyRef, AnyRef] = java.util.Collections.emptyMap()
 
@@ -24,6 +43,26 @@ object ConnectSessions {
   def mapOfSpark4(manager: AnyRef): AnyRef = Internals.read[AnyRef](manager, "sessionStore")
 
   def install(ofService: java.util.Map[AnyRef, AnyRef]): Unit = holders = ofService
+
+  def all: List[Open] = holders.entrySet.asScala.toList.map(entry => new Open(entry.getKey, entry.getValue))
+
+  /** The gateway escapes a login like a URL, but with `~` for `%`. */
+  def userName(id: String): String =
+    Try(URLDecoder.decode(id.replace("+", "%2B").replace('~', '%'), "UTF-8")).getOrElse(id)
+
+  /** The user whose client has sent the statement that the calling thread runs in this session. */
+  def userOf(session: SparkSession): Option[String] =
+    session.sparkContext.getJobTags().collectFirst { case UserInTag(id) => userName(id) }.orElse {
+      // Spark 4 plans what it caches in a copy of the session.
+      lazy val parent = Internals.read[Option[AnyRef]](session, "parentSessionState")
+      holders.values.asScala.collectFirst {
+        case holder if isSameOrParent(Internals.read[SparkSession](holder, "session"), session, parent) =>
+          userName(Internals.read[String](holder, "userId"))
+      }
+    }
+
+  private def isSameOrParent(open: SparkSession, session: SparkSession, parent: Option[AnyRef]) =
+    (open eq session) || parent.exists(_ eq Internals.read[AnyRef](open, "sessionState"))
 
   /** One for each open session. */
   def tags: Set[String] = open.map(tagOf).toSet

@@ -43,6 +43,7 @@ private[doyen] final class Inspection(shared: Shared) {
     shared.channel.send(
       "inspected",
       "progress" -> progress.ofRunningJobs.take(JobsMax),
+      "sessions" -> shared.connectClients.listed,
       "named" -> Map("objects" -> objects, "total" -> all.size))
     sendSummaries(isLast = false)
   }

@@ -66,8 +66,11 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   lazy val files: ShippedFiles = RunScope.outside(new ShippedFiles(context, work))
 
   val sessions = new Sessions(this)
+  val sqlSessions = new SqlSessions(this)
+  val connectClients = new ConnectClients
 
   private val ownSession = SparkSession.getDefaultSession
+  Logins.areUsed = setup.start.flag("has_logins")
   SqlChecks.install(context, ownSession)
 
   lazy val session: SparkSession = ownSession.getOrElse(SparkSession.builder().getOrCreate())
@@ -102,6 +105,7 @@ private[doyen] final class Shared(val channel: Channel, setup: Setup) {
   /** Makes the calling thread one of the job's. */
   def join(job: String): Unit = {
     Jobs.join(context, job)
+    Logins.join(job)
     Streams.forgetFailures()
     // An earlier job may have cleared it while cleaning up.
     ownSession.foreach(SparkSession.setDefaultSession)
@@ -160,7 +164,7 @@ private final class Host(channel: Channel, start: Message) {
       "conf" -> Internals.redacted(context.getConf),
       "python_variables" -> sys.env.filter(_._1.matches("PYSPARK(_DRIVER)?_PYTHON")),
       "tokens_expire_at" -> login.expiry.map(_.toString),
-      "table_warnings" -> Warehouse.warnings(context),
+      "table_warnings" -> Warehouse.warnings(context, start.flag("hive_is_default")),
       "warnings" -> warnings.toList)
     val commands = Iterator.continually(channel.receive()).takeWhile(_.isDefined).map(_.get)
     for (command <- commands.takeWhile(_.text("command") != "stop")) {
@@ -189,9 +193,16 @@ private final class Host(channel: Channel, start: Message) {
     case "close" => pythonJobs.close(command.number("process"))
     case "retire" => pythonJobs.retire(command.text("package"))
     case "piece" => Jobs.find(command.text("job")).foreach(_.pieceRequests.release())
-    case "adopt" => shared.application.adopt(command.text("context_config"))
-    case "inspect" => inspection.answer(command)
+    case "adopt" =>
+      shared.application.adopt(command.text("context_config"))
+      command.optional("warehouse").foreach(Warehouse.adopt(context, shared.existingSession, _))
+    case "login" => Logins.note(command.text("job"), command.optional("user"))
+    case "inspect" =>
+      shared.sqlSessions.expire()
+      inspection.answer(command)
     case "connect" => connect.answer(command)
+    case "stop-in-connect" =>
+      channel.send("stopped-in-connect", "found" -> shared.connectClients.stop(command))
     case "cancel" =>
       val job = command.text("job")
       channel.send("cancelled", "job" -> job, "active" -> Jobs.cancel(context, job))

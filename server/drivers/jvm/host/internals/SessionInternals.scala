@@ -10,6 +10,7 @@ import scala.util.Try
 
 import org.apache.spark.{SparkContext, SparkEnv}
 import org.apache.spark.sql.{Dataset, Encoders, Row, SparkSession}
+import org.apache.spark.sql.catalyst.CatalystTypeConverters
 import org.apache.spark.sql.catalyst.plans.logical.LogicalPlan
 import org.apache.spark.sql.internal.SQLConf
 import org.apache.spark.util.Utils
@@ -41,11 +42,17 @@ object SessionInternals {
   /** The loader to which `ADD JAR` and `CREATE FUNCTION … USING JAR` add. */
   def addedJars(session: SparkSession): URLClassLoader = session.sharedState.jarClassLoader
 
-  /** Its rows hold `java.time`'s days and times. Those of `java.sql` lack ten days of 1582. */
-  def withJavaTime(frame: Dataset[Row]): Dataset[Row] = {
+  /** The first rows, with `java.time`'s days and times. Those of `java.sql` lack ten days of 1582. */
+  def take(frame: Dataset[Row], count: Int): Array[Row] = {
     val conf = frame.sparkSession.sessionState.conf.clone()
     conf.setConf(SQLConf.DATETIME_JAVA8API_ENABLED, true)
-    frame.as(SQLConf.withExistingConf(conf)(Encoders.row(frame.schema)))
+    QueryRows.constantRow(frame.queryExecution) match {
+      case Some(row) =>
+        SQLConf.withExistingConf(conf) {
+          Array(CatalystTypeConverters.createToScalaConverter(frame.schema)(row).asInstanceOf[Row])
+        }
+      case None => frame.as(SQLConf.withExistingConf(conf)(Encoders.row(frame.schema))).take(count)
+    }
   }
 
   /** The same data in another session. Spark 4 has moved the method. */

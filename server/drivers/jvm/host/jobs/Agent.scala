@@ -30,6 +30,7 @@ object Agent {
     val output = new RunOutput(task.text("report"))
     task.texts("warnings").foreach(output.warn)
     sys.props ++= task.map("settings")
+    Logins.setForApplication(task)
     val lost = task.map("env").filter { case (name, value) => System.getenv(name) != value }
     if (lost.nonEmpty) OwnJvm.addVariables(lost)
     for (site <- task.optional("python_site")) {

@@ -101,6 +101,7 @@ private[doyen] final class PlacedMain(channel: Channel, start: Message) {
   private def outcome(task: Message): Ending =
     try {
       Thread.currentThread.setContextClassLoader(loader)
+      Logins.setForApplication(task)
       Console.withOut(System.out)(Console.withErr(System.err)(launch(task)))
       Ending(0)
     } catch {

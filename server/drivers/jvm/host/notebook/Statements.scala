@@ -144,7 +144,7 @@ private[doyen] final class Statements(shared: Shared, output: JobOutput) {
     private def query(code: String): ObjectNode = {
       val rowsMax = request.number("rows_max").toInt
       val frame = worker.session.spark.sql(code)
-      val rows = SessionInternals.withJavaTime(frame).take(rowsMax + 1)
+      val rows = SessionInternals.take(frame, rowsMax + 1)
       if (rows.length > rowsMax) {
         val note = s"the result of job ${job.id} has more than $rowsMax rows; the rest is not shown"
         output.note(job.id, note)

@@ -60,7 +60,8 @@ private[doyen] final class Caches(shared: Shared, keepsData: Boolean) {
       // Forgets the jobs whose last stream has ended.
       Jobs.active
       found.release { id =>
-        Jobs.find(id).exists(!stopped.contains(_)) || shared.sessions.tags(id) || ConnectSessions.tags(id)
+        Jobs.find(id).exists(!stopped.contains(_)) || shared.sessions.tags(id) ||
+        shared.sqlSessions.tags(id) || ConnectSessions.tags(id)
       }
     }
   }

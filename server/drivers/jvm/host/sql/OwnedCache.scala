@@ -13,6 +13,8 @@ import org.apache.spark.sql.execution.{CacheManager, CachedData}
 import org.apache.spark.sql.execution.datasources.{InMemoryFileIndex, LogicalRelation}
 import org.apache.spark.storage.StorageLevel
 
+import _root_.doyen.host.Logins
+
 /**
  * Spark's cache of data frames, in which an entry has owners. Spark answers every equal plan of
  * every session from an entry, so one that outlived its job would give later jobs old data.
@@ -72,10 +74,16 @@ final class OwnedCache(
       spark: Classic.Session,
       plan: LogicalPlan,
       name: Option[String],
-      level: StorageLevel): Unit =
-    claim(plan, name, () => entries.find(_.plan.sameResult(plan))) {
-      super.cacheQuery(spark, plan, name, level)
+      level: StorageLevel): Unit = {
+    // `CACHE TABLE` passes a plan that is not normalised, and readers look for one with their login.
+    val own = Logins.rule(spark)(plan)
+    claim(plan, name, () => entries.find(_.plan.sameResult(own))) {
+      super.cacheQuery(spark, own, name, level)
     }
+  }
+
+  override def uncacheQuery(spark: Classic.Session, plan: LogicalPlan, cascade: Boolean, blocking: Boolean): Unit =
+    super.uncacheQuery(spark, Logins.rule(spark)(plan), cascade, blocking)
 
   override def useCachedData(plan: LogicalPlan): LogicalPlan = useEntries(plan, Nil)
 

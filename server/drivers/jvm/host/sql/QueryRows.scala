@@ -64,19 +64,23 @@ object QueryRows {
       }
   }
 
-  /** The rows, if they need no Spark job. */
-  private def local(execution: QueryExecution): Option[Array[InternalRow]] = {
+  /** The only row of a query like `SELECT 1`, for which Spark would run a job. */
+  def constantRow(execution: QueryExecution): Option[InternalRow] = {
     val constants = execution.optimizedPlan match {
       case Project(columns, _: OneRowRelation) =>
         val literals = columns.collect { case Alias(literal: Literal, _) => literal }
         Some(literals).filter(_.size == columns.size)
       case _ => None
     }
-    val constantRow = constants.map { literals =>
+    constants.map { literals =>
       val project = UnsafeProjection.create(literals.map(_.dataType).toArray)
-      Array[InternalRow](project(InternalRow.fromSeq(literals.map(_.value))))
+      project(InternalRow.fromSeq(literals.map(_.value)))
     }
-    constantRow.orElse(execution.executedPlan match {
+  }
+
+  /** The rows, if they need no Spark job. */
+  private def local(execution: QueryExecution): Option[Array[InternalRow]] = {
+    constantRow(execution).map(Array(_)).orElse(execution.executedPlan match {
       case plan @ (_: LocalTableScanExec | _: CommandResultExec) => Some(plan.executeCollect())
       case _ => None
     })

@@ -6,7 +6,7 @@ import org.apache.spark.sql.{SparkSession, SparkSessionExtensions}
 import org.apache.spark.sql.catalyst.plans.logical.LogicalPlan
 import org.apache.spark.sql.execution.ui.SparkListenerSQLExecutionEnd
 
-import _root_.doyen.host.SqlWarnings
+import _root_.doyen.host.{Logins, SqlWarnings}
 
 /** Checks the variables and tables of every statement, whichever kind of job runs it. */
 final class SqlChecks extends (SparkSessionExtensions => Unit) {
@@ -16,6 +16,8 @@ final class SqlChecks extends (SparkSessionExtensions => Unit) {
       parser
     }
     extensions.injectCheckRule(SqlChecks.rule)
+    extensions.injectResolutionRule(Logins.ruleForCommands)
+    extensions.injectPlanNormalizationRule(Logins.rule)
   }
 }
 
@@ -37,6 +39,9 @@ object SqlChecks {
         val analyzer = session.sessionState.analyzer
         val rules: Seq[LogicalPlan => Unit] = analyzer.extendedCheckRules :+ rule(session)
         Internals.field(analyzer, "extendedCheckRules").set(analyzer, rules)
+        val state = session.sessionState
+        val normalization = state.planNormalizationRules :+ Logins.rule(session)
+        Internals.field(state, "planNormalizationRules").set(state, normalization)
       }
       new SqlChecks().apply(Internals.read[SparkSessionExtensions](session, "extensions"))
   }

@@ -26,7 +26,7 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     throw Refusal.invalid("the job has no query: send it to POST /contexts/<name>/sql")
   }
   // A query with a session has in `sql` what makes an older driver fail.
-  private val text = config.path(if (config.has("statements")) "statements" else "sql").asText
+  private val text = config.path(List("script", "statements").find(config.has).getOrElse("sql")).asText
   private val statements = SqlScript.split(text).toVector
   private val requested = new Message(config.path("session"))
   private val settings = sessionSettings()
@@ -37,8 +37,12 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     for (name <- parameters.keys if !statements.exists(_.uses(name))) {
       warn(s"no statement uses the parameter $name")
     }
-    if (statements.size > 1) parseAll()
-    val session = ownSession()
+    val kept = requested.optional("name").map { name =>
+      shared.sqlSessions.enter(request.text("user"), name, requested.flag("resumes"), job)
+    }
+    def fresh() = kept.fold(shared.caches.freshSession())(Lookups.freshCopy)
+    if (statements.size > 1) parseAll(configured(fresh()))
+    val session = configured(kept.getOrElse(fresh()))
     // `ADD JAR` lasts for the context, but Spark gives its classes only to the thread that ran it.
     val added = session.sharedState.jarClassLoader
     if (added.getURLs.nonEmpty) Thread.currentThread.setContextClassLoader(added)
@@ -64,8 +68,7 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
     own ++ variables
   }
 
-  private def ownSession(): SparkSession = {
-    val session = shared.caches.freshSession()
+  private def configured(session: SparkSession): SparkSession = {
     SqlVariables.setEnvironment(session, requested.map("secretEnv"))
     // Unless it is asked to bind them, Spark 4.1 writes parameters into the text. There `5-:n` with
     // -1 begins a comment, and a timestamp loses its offset.
@@ -83,8 +86,7 @@ private[doyen] final class SqlQuery(shared: Shared, job: Job, request: Message) 
   }
 
   /** Finds syntax errors before anything has run. A `SET` may change how later statements parse. */
-  private def parseAll(): Unit = {
-    val session = ownSession()
+  private def parseAll(session: SparkSession): Unit = {
     val parser = session.sessionState.sqlParser
     for ((statement, index) <- statements.zipWithIndex) {
       try QueryRows.within(session)(parser.parsePlan(statement.text)) match {

@@ -7,6 +7,7 @@ import java.nio.file.Files
 import org.apache.hadoop.conf.Configuration
 import org.apache.hadoop.fs.{FileSystem, Path}
 import org.apache.spark.{SparkConf, SparkContext}
+import org.apache.spark.sql.SparkSession
 import org.apache.spark.util.Utils
 
 /** Where a context keeps the definitions and the files of tables, and how each can be lost. */
@@ -70,6 +71,7 @@ object Warehouse {
   /** `servers` if the cluster has several on one host, and `hosts` if it has several hosts. */
   private val SpreadVariable = "DOYEN_CLUSTER_SPREAD"
   private val DirKey = "spark.sql.warehouse.dir"
+  private val HiveDirKey = "hive.metastore.warehouse.dir"
   private val InMemory = "the driver's memory, which a restart or the context's end clears"
   private val Derby = "jdbc:derby:(?:(?=;).*;databaseName=)?([^;]*).*".r
   private val PluginFolder = """spark\.sql\.catalog\.([^.]+)\.warehouse""".r
@@ -79,32 +81,61 @@ object Warehouse {
     "hive.metastore.client.factory.class",
     "hive.imetastoreclient.factory.class")
 
+  /** In a spare with an embedded metastore: the settings that it was started with. */
+  @volatile private var awaitingOwner = Option.empty[SparkConf]
+
   /** Hive's defaults lie in the working folder, which is deleted with the context. */
   def configure(conf: SparkConf): SparkConf = {
     val isConfigured = Utils.getContextOrSparkClassLoader.getResource("hive-site.xml") != null ||
       conf.getAll.exists { case (key, _) => key.contains("hive.metastore.") }
-    if (usesHive(conf) && !isConfigured && sys.props.contains(SpareProperty)) {
-      throw new IllegalArgumentException(
-        "a spare cannot use Hive's embedded metastore, which is kept under a context's name: " +
-          "give Spark a hive-site.xml, or set spark.session.hive.enabled = false")
-    }
-    for (folder <- ofServer if usesHive(conf) && !isConfigured) {
-      folder.mkdirs()
-      sys.props.getOrElseUpdate("derby.system.home", folder.getPath)
-      conf.setIfMissing(DirKey, new File(folder, "tables").getPath)
+    if (usesHive(conf) && !isConfigured) {
+      if (sys.props.contains(SpareProperty)) awaitingOwner = Some(conf.clone())
+      for (folder <- ofServer) conf.setIfMissing(DirKey, use(folder).getPath)
     }
     conf
   }
 
+  /**
+   * Gives a spare the tables of its owner. Spark has copied the settings by now, but it opens the
+   * metastore only for the first statement that needs it.
+   */
+  def adopt(context: SparkContext, session: Option[SparkSession], folder: String): Unit =
+    for (conf <- awaitingOwner) {
+      val states = session.map(_.sharedState).toList
+      if (states.exists(Internals.read[AnyRef](_, "externalCatalog") != null)) {
+        System.err.println("doyen: this spare has opened a metastore of its own, so its tables do not last")
+      } else {
+        sys.props(FolderProperty) = folder
+        val tables = new Path(use(new File(folder)).toURI).toString
+        if (!conf.contains(DirKey)) {
+          (context.conf :: states.map(_.conf)).foreach(_.set(DirKey, tables))
+          (context.hadoopConfiguration :: states.map(_.hadoopConf)).foreach(_.set(HiveDirKey, tables))
+          session.foreach(_.sessionState.conf.setConfString(DirKey, tables))
+        }
+      }
+    }
+
+  /** Puts the metastore into this folder, which Derby makes. Returns the folder for tables. */
+  private def use(folder: File): File = {
+    if (sys.props.getOrElseUpdate("derby.system.home", folder.getPath) == folder.getPath) {
+      // Derby refuses for ever a database whose creation was killed.
+      val database = new File(folder, "metastore_db")
+      if (database.isDirectory && !new File(database, "service.properties").exists) {
+        database.renameTo(new File(folder, s"metastore_db-incomplete-${System.currentTimeMillis}"))
+      }
+    }
+    new File(folder, "tables")
+  }
+
   /** For the creator of a context. There are none if its settings say nothing about tables. */
-  def warnings(context: SparkContext): List[String] = {
+  def warnings(context: SparkContext, isHiveDefault: Boolean): List[String] = {
     val warehouse = new Warehouse(context.conf, context.hadoopConfiguration)
     def riskOf(folder: String) =
       try warehouse.filesRisk(new Path(folder).toUri)
       catch { case _: IllegalArgumentException => Some("a folder whose name is no valid path") }
-    val chosen = warehouse.setting(DirKey).orElse(warehouse.setting("hive.metastore.warehouse.dir"))
+    val chosen = warehouse.setting(DirKey).orElse(warehouse.setting(HiveDirKey))
     val own = Some(chosen.getOrElse(new File("spark-warehouse").toURI.toString))
-      .filter(_ => warehouse.hasHive || chosen.isDefined)
+      .filter(_ => if (warehouse.hasHive) !isHiveDefault && awaitingOwner.isEmpty else chosen.isDefined)
       .flatMap(dir => describe("this context's tables", warehouse.catalogRisk, riskOf(dir)))
     own.toList ++ context.conf.getAll.toList.sorted.flatMap {
       case (PluginFolder(name), dir) => describe(s"the tables of the catalog $name", None, riskOf(dir))

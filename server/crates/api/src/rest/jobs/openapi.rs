@@ -282,6 +282,17 @@ fn query_body() -> serde_json::Value {
             "conf": texts("Settings of the query's session."),
             "variables": texts("The values of `${NAME}` and `${hivevar:NAME}`."),
             "env": texts("The values of `${env:NAME}`."),
+            "session": {
+                "type": "string", "minLength": 1, "maxLength": 100,
+                "description": "The caller's queries with this name share settings, the current \
+                    database, temporary views and cached data. The session ends with its driver, or \
+                    after an idle hour.",
+            },
+            "resume": {
+                "type": "boolean",
+                "description": "Fail with the class `doyen.SessionEnded` if that session is gone, \
+                    and do not begin a new one.",
+            },
             "timeLimit": {
                 "type": "string",
                 "description": "The query fails once it has run for this long, such as `5m`.",
@@ -292,9 +303,27 @@ fn query_body() -> serde_json::Value {
 }
 
 pub(crate) fn query() -> Description {
+    any_query("Run a query")
+        .path("name", &name(), "The name of a running Spark context.")
+        .error(404, "The context does not exist.")
+        .error(409, "The context is stopping.")
+}
+
+pub(crate) fn personal_query() -> Description {
+    any_query("Run a query in the caller's personal context")
+        .details(
+            "As `POST /contexts/{name}/sql`. If that context does not run, this creates it first, \
+             which needs the permission `contexts:start`.",
+        )
+        .error(400, "The site has no personal contexts.")
+        .error(404, "The context has passed to another owner.")
+        .error(500, "The context has failed to start.")
+}
+
+fn any_query(summary: &str) -> Description {
     let seconds = json!({"type": "integer", "format": "int32"});
     let url = json!({"type": "string", "pattern": "^https?://", "maxLength": 2048});
-    Description::new(TAG, "Run a query")
+    Description::new(TAG, summary)
         .details(
             "The query is a job. When it has finished, `getJobRows` has its rows. The field \
              `storage` of its `result` is internal. Text may be UTF-8 or UTF-16; in plain SQL \
@@ -303,7 +332,6 @@ pub(crate) fn query() -> Description {
              has that value. Other users see all values of `env` masked, and the secrets in the \
              other fields.",
         )
-        .path("name", &name(), "The name of a running Spark context.")
         .query("sync", &boolean(false), "Wait until the query has ended.")
         .query(
             "timeout",
@@ -335,8 +363,6 @@ pub(crate) fn query() -> Description {
             400,
             "The body or a parameter is invalid, or the context has no Spark.",
         )
-        .error(404, "The context does not exist.")
-        .error(409, "The context is stopping.")
         .error(
             410,
             "The query of this `Idempotency-Key` has run, and is no longer kept.",

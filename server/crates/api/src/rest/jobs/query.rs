@@ -1,4 +1,4 @@
-//! `POST /contexts/<name>/sql`. The JVM checks the statements and the values of parameters.
+//! `POST /sql` and `POST /contexts/<name>/sql`. The JVM checks the statements and the values of parameters.
 
 use super::submit::respond;
 use crate::App;
@@ -13,13 +13,15 @@ use doyen_core::records::job_kind::JobKind;
 use doyen_service::Error;
 use doyen_service::jobs::query::{self, Session};
 use doyen_service::jobs::submit::{self, Callback, Submission, Target};
-use doyen_service::jobs::time_limit;
+use doyen_service::jobs::{personal, time_limit};
 use doyen_support::{allowance, encoding};
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt;
+
+const SESSION_BYTES_MAX: usize = 100;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +35,9 @@ struct Posted {
     variables: RawValues,
     #[serde(default, deserialize_with = "each_once")]
     env: RawValues,
+    session: Option<String>,
+    #[serde(default)]
+    resume: bool,
     #[serde(rename = "timeLimit")]
     time_limit: Option<String>,
 }
@@ -104,7 +109,10 @@ pub(crate) async fn submit(app: &App, request: &ApiRequest, body: Body) -> Outco
         timeout: query.seconds("timeout")?,
         callback: callback.transpose()?,
     };
-    let submitted = submit::submit(&app.service, &request.caller, submission).await?;
+    let submitted = match request.segment(0) {
+        "sql" => personal::submit(&app.service, &request.caller, submission).await?,
+        _ => submit::submit(&app.service, &request.caller, submission).await?,
+    };
     Ok(respond(app, submitted).await)
 }
 
@@ -138,7 +146,16 @@ fn config(body: &str) -> anyhow::Result<String> {
         let parameter = parameter.with_context(|| format!("invalid parameter {name}"))?;
         parameters.insert(name, parameter);
     }
+    match &posted.session {
+        Some(name) if name.is_empty() || name.len() > SESSION_BYTES_MAX => {
+            bail!("the name of a session has 1 to {SESSION_BYTES_MAX} bytes");
+        }
+        None if posted.resume => bail!("`resume` needs the field `session`"),
+        _ => {}
+    }
     let session = Session {
+        name: posted.session,
+        resumes: posted.resume,
         conf: texts(posted.conf).context("invalid conf")?,
         variables: texts(posted.variables).context("invalid variables")?,
         env: texts(posted.env).context("invalid env")?,

@@ -17,6 +17,7 @@ use crate::spark::adjustments::{self, append};
 use crate::spark::class_archive::Sharing;
 use crate::spark::command::{AgentSetup, line};
 use crate::spark::conf::SparkConf;
+use crate::spark::current_user;
 use crate::spark::project::Interpreter;
 use crate::spark::python::{self, Python};
 use crate::spark::secrets::{check_in_client_mode, is_late};
@@ -203,6 +204,7 @@ impl Submitter {
                 env: &launch.spec.env,
                 settings: &Properties::new(),
                 python_site: None,
+                login: current_user::of(base, job),
             };
             let launched = self.launch(base, files, &launch, &setup, &control, warm);
             let (handle, is_warm) = match launched.await {

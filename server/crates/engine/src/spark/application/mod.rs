@@ -82,6 +82,7 @@ pub(super) async fn run(
                     pyspark: own.spark.home.join("python/lib"),
                     fetch: &launch.spec.fetch,
                     project_names: launch.project_names,
+                    login: super::current_user::of(base, job),
                     warnings: &own.warnings,
                     report: launch.report,
                     result: &files.result,

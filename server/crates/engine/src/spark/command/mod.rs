@@ -9,6 +9,7 @@ use super::project_layout::Layout;
 use doyen_core::identity::JobId;
 use doyen_core::records::job::JobRecord;
 use doyen_jobs::statement::Kind;
+use doyen_support::net::tunnel::Stop;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -68,12 +69,20 @@ pub(super) enum Command<'a> {
     /// A spare has got its owner.
     Adopt {
         context_config: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        warehouse: Option<PathBuf>,
+    },
+    /// Comes before each job of a context in which the login is `current_user()`.
+    Login {
+        job: &'a JobId,
+        user: Option<&'a str>,
     },
     /// Drops these named objects, and reports the others.
     Inspect {
         drop: &'a BTreeSet<String>,
     },
     Connect(&'a ConnectSetup),
+    StopInConnect(&'a Stop),
     Stop,
 }
 
@@ -114,6 +123,8 @@ pub(super) struct QueryTask<'a> {
     pub(super) bytes_max: u64,
     /// The error message for more than `bytes_max`.
     pub(super) too_large: String,
+    /// Each user has their own names of sessions.
+    pub(super) user: &'a str,
 }
 
 /// An application in a shared context, for `doyen.host.SharedMain` or `sparkjobserver.application`.
@@ -171,6 +182,9 @@ pub(super) struct PlacedTask<'a> {
     /// The entries of the JVM's working folder that are its project's.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     pub(super) project_names: &'a [String],
+    /// For `current_user()`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) login: Option<&'a str>,
     pub(super) warnings: &'a [String],
     pub(super) report: &'a Path,
     pub(super) result: &'a Path,
@@ -268,7 +282,11 @@ pub(super) struct Start {
     /// The error message for Scala and Java jobs, if they cannot run.
     pub(super) job_api_missing: Option<&'static str>,
     pub(super) hive: Option<bool>,
+    /// Whether only `doyen.defaults` has turned it on.
+    pub(super) hive_is_default: bool,
     pub(super) keeps_caches: bool,
+    /// Whether the login is `current_user()`.
+    pub(super) has_logins: bool,
     /// Whether the context has a restart policy.
     pub(super) restarts: bool,
     pub(super) packages: PathBuf,
@@ -311,6 +329,9 @@ pub(super) struct AgentSetup<'a> {
     pub(super) settings: &'a Properties,
     /// For a script: the first entry of `PYTHONPATH`. `spark-env.sh` could replace that variable.
     pub(super) python_site: Option<&'a Path>,
+    /// For `current_user()`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) login: Option<&'a str>,
 }
 
 /// The first message to `sparkjobserver.forkserver`.

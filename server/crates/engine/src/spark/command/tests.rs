@@ -62,6 +62,7 @@ fn short_commands() {
         (
             Command::Adopt {
                 context_config: "{}",
+                warehouse: None,
             },
             r#"{"command":"adopt","context_config":"{}"}"#,
         ),
@@ -110,11 +111,12 @@ fn a_query() {
         piece_bytes_max: 8,
         bytes_max: 9,
         too_large: "large".to_owned(),
+        user: "ann",
     };
     let expected = json!({
         "command": "run", "job": "j", "attempt": "2", "main_class": "doyen:sql",
         "config": "/config", "result": "/result", "piece": "/rows",
-        "piece_bytes_max": 8, "bytes_max": 9, "too_large": "large",
+        "piece_bytes_max": 8, "bytes_max": 9, "too_large": "large", "user": "ann",
     });
     check(&Command::RunQuery(task), &expected);
 }
@@ -164,6 +166,7 @@ fn application_in_shared_context() {
 #[test]
 fn an_application_in_a_placed_jvm() {
     let task = PlacedTask {
+        login: None,
         job: &JobId::new("j"),
         located: &ApplicationFiles::default(),
         class: Some("a.B"),
@@ -223,12 +226,14 @@ fn the_start_of_a_jvm() {
         "context_config": "", "explicit": [], "late_conf": {}, "defaults": {},
         "default_master": null, "class_path": [], "files": {}, "factory": null,
         "factory_is_default": false, "job_api_missing": null, "hive": null, "keeps_caches": false,
+        "hive_is_default": false, "has_logins": false,
         "restarts": false, "adjustments": [], "temporary": "",
         "packages": "", "work": "", "link_folder": null, "program": null, "data_files": null,
         "warehouse": null, "named_timeout_ms": 0, "result_bytes_max": 0,
     });
     check(&Start::default(), &expected);
     let agent = AgentSetup {
+        login: None,
         is_python: true,
         grace_ms: 8,
         supervised: true,
