@@ -4,6 +4,7 @@ use super::provider;
 use super::seams::Seams;
 use super::site::{Cause, NodeId, SERVERS, Site, TICK};
 use super::table::{Measurement, routes};
+use crate::connect::Port;
 use crate::http::access::{Access, Policy};
 use crate::http::request::segments;
 use crate::http::route::matches;
@@ -306,6 +307,7 @@ impl Script {
         let of_service = doyen_service::Extras {
             logins: access.logins(),
             folders: Some(seams.clone()),
+            personal_contexts: Some(json!({})),
             livy: Some(LivySettings {
                 retention: HOUR,
                 idle_timeout: HOUR,
@@ -325,9 +327,22 @@ impl Script {
             http,
             Extras {
                 access,
+                connect: Some(unused_gateway()),
                 ..Extras::default()
             },
             of_service,
         )
+    }
+}
+
+/// Without one, a server lists no sessions.
+fn unused_gateway() -> Port {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    Port {
+        address: listener.local_addr().unwrap(),
+        listener: listener.try_into().unwrap(),
+        https: None,
+        cluster_tls: None,
     }
 }
