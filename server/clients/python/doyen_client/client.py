@@ -367,7 +367,7 @@ class Client(Sharing):
         sql: str,
         parameters: Mapping[str, object] | None = None,
         *,
-        context: str,
+        context: str | None = None,
         conf: Mapping[str, str | float] | None = None,
         variables: Mapping[str, str | float] | None = None,
         env: Mapping[str, str] | None = None,
@@ -380,16 +380,27 @@ class Client(Sharing):
         `conf` has settings of its session. `variables` and `env` are the values of `${name}` and
         `${env:NAME}`, which Spark writes into the text. It fails after running for `time_limit`
         seconds.
+
+        Without `context` it runs in the caller's own, whose start the first call waits for.
         """
+        if context == "":
+            raise ValueError("expected the name of a context, or None for the caller's own")
         values = {name: parameter(name, value) for name, value in (parameters or {}).items()}
         session = {"conf": conf, "variables": variables, "env": env}
         given: dict[str, object] = {field: dict(pairs) for field, pairs in session.items() if pairs}
         if time_limit is not None:
             given["timeLimit"] = _duration(time_limit)
         body = _body({"sql": sql, "parameters": values, **given})
-        segments, query = ["contexts", context, "sql"], {"callbackUrl": callback_url}
+        segments = ["sql"] if context is None else ["contexts", context, "sql"]
+        query = {"callbackUrl": callback_url}
         request = Request("POST", segments, query, body, "application/json", _key(idempotency_key))
-        return self._submit(request)
+        try:
+            return self._submit(request)
+        except NotFoundError as error:
+            if context is None:
+                remedy = "if the server is older than this call, name a context"
+                error.args = (f"{error.args[0].rstrip('.')}; {remedy}", *error.args[1:])
+            raise
 
     def rows(self, job_id: str, *, timeout: float | None = None) -> Rows:
         """Waits for a query as `wait` does, and returns the rows of its last statement."""
@@ -407,7 +418,7 @@ class Client(Sharing):
         sql: str,
         parameters: Mapping[str, object] | None = None,
         *,
-        context: str,
+        context: str | None = None,
         conf: Mapping[str, str | float] | None = None,
         variables: Mapping[str, str | float] | None = None,
         env: Mapping[str, str] | None = None,
