@@ -32,13 +32,17 @@ INHERITED = ("PIP_", "UV_", "SSL_CERT_", "JAVA_HOME", "HTTP_PROXY", "HTTPS_PROXY
 
 # Tasks need the environment's Python too: no other has the client.
 SCRIPT = """\
-import doyen_client
+from importlib.metadata import distribution
+
+import doyen_client.dbapi
 from pyspark.sql import SparkSession
 
 def installed(_):
     import doyen_client
     return doyen_client.__file__
 
+entries = {(entry.group, entry.name) for entry in distribution("doyen").entry_points}
+assert {("sqlalchemy.dialects", "doyen"), ("sqlalchemy.dialects", "doyen.https")} <= entries
 spark = SparkSession.builder.getOrCreate()
 assert spark.sparkContext.parallelize([0]).map(installed).collect() == [doyen_client.__file__]
 print(spark.range(10).count(), doyen_client.__file__)

@@ -105,9 +105,8 @@ def the_session_is_carried_or_refused() -> None:
     assert row(state) == ("carried", "Asia/Tokyo", "a--b")
     with raises(dbapi.ProgrammingError, "line 2: [UNRESOLVED_COLUMN"):
         cursor.execute("SELECT\nabsent")
-    cursor.execute("DROP SCHEMA carried")
+    cursor.execute("USE carried; USE IDENTIFIER(:name); DROP SCHEMA carried", {"name": "default"})
     assert (cursor.description, cursor.rowcount) == (None, -1)
-    cursor.execute("USE IDENTIFIER(:name)", {"name": "default"})
     cursor.execute("RESET mark")
     assert row(state) == ("default", "Asia/Tokyo", "")
     assert "is not set" in str(cursor.messages[0][1]), cursor.messages

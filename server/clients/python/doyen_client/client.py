@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from . import applications, connection, data, fetched, following, logs, lookup, projects
 from .data import DataFile
-from .errors import DoyenError, JobFailedError, NotFoundError, WaitTimeoutError
+from .errors import DoyenError, JobFailedError, NotFoundError, RequestError, WaitTimeoutError
 from .models import ApplicationFile, Binary, Context, Job
 from .quotas import Quota
 from .rows import Rows, parameter
@@ -396,9 +396,9 @@ class Client(Sharing):
         request = Request("POST", segments, query, body, "application/json", _key(idempotency_key))
         try:
             return self._submit(request)
-        except NotFoundError as error:
-            if context is None:
-                remedy = "if the server is older than this call, name a context"
+        except RequestError as error:
+            if context is None and error.status in (404, 405):
+                remedy = "a server without contexts for each user needs the name of one as context="
                 error.args = (f"{error.args[0].rstrip('.')}; {remedy}", *error.args[1:])
             raise
 

@@ -121,7 +121,8 @@ def _of_job(job: Job, preamble: int) -> Error:
         name, state = named[1] if named else None, stated[1] if stated else None
         error = _kind(name, state, failure.stack)(_renumbered(failure.message, preamble))
         error.error_class, error.sqlstate = name, state
-    elif job.status == "ERROR" and failure and failure.error_class == "doyen.ValidationFailed":
+    elif job.status == "ERROR" and failure and failure.error_class == "java.lang.Throwable":
+        # The context has refused a query that had waited in its queue.
         error = ProgrammingError(failure.message)
     else:
         error = OperationalError(str(JobFailedError(job)))

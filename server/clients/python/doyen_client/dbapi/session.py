@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from ..client import Client
 from ..rows import Rows
 from . import lexer
-from .errors import NotSupportedError, ProgrammingError, translated
+from .errors import Error, NotSupportedError, ProgrammingError, translated
 from .execution import Execution
 
 _USE = re.compile(r"USE |SET CATALOG (?![.=])")
@@ -60,9 +60,7 @@ class Session:
         if len(statements) == 1 and lasting:
             return self._keep(execution, lasting[0], values)
         rows = self.run(execution, sql, values, conf)
-        # Only the last statement of a query has a result, so these run again to tell theirs.
-        for statement in lasting:
-            self._keep(execution, statement, values)
+        self._repeat(execution, lasting, values)
         return rows
 
     def run(
@@ -74,6 +72,22 @@ class Session:
     ) -> Rows:
         """Runs a query that leaves the session as it is."""
         return self._run(execution, self._place, sql, values, conf)
+
+    def _repeat(
+        self, execution: Execution, statements: list[lexer.Statement], values: Mapping[str, object]
+    ) -> None:
+        """Only the last statement of a query has a result, so these run again to tell theirs."""
+        uses = [statement for statement in statements if _USE.match(statement.outline())]
+        # Settings come first, since one may define a catalog.
+        for statement in [*(other for other in statements if other not in uses), *uses]:
+            try:
+                self._keep(execution, statement, values)
+            except Error as error:
+                # The query may have left a schema and then dropped it.
+                if error.error_class != "SCHEMA_NOT_FOUND" or statement not in uses[:-1]:
+                    line = "the query has run, but the connection cannot keep its USE or SET"
+                    error.args = (f"{line}: {error}",)
+                    raise
 
     def _keep(
         self, execution: Execution, statement: lexer.Statement, values: Mapping[str, object]
