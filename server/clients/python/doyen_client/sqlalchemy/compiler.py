@@ -37,8 +37,20 @@ class Compiler(compiler.SQLCompiler):
             raise exc.CompileError("Spark has no FETCH with PERCENT or WITH TIES")
         return self.limit_clause(select.limit(select._fetch_clause), **kw)
 
+    def visit_frame_clause(self, frame: Any, **kw: Any) -> Any:
+        """Spark takes no parameter for the bounds of a window, which are numbers."""
+        return super().visit_frame_clause(frame, **{**kw, "literal_execute": True})
+
+    def _format_frame_clause(self, frame: Any, **kw: Any) -> Any:
+        """The same before SQLAlchemy 2.1."""
+        return super()._format_frame_clause(frame, **{**kw, "literal_execute": True})
+
     def for_update_clause(self, select: Any, **kw: Any) -> str:
         raise exc.CompileError("Spark cannot lock rows")
+
+    def visit_empty_set_op_expr(self, type_: Any, expand_op: Any, **kw: Any) -> Any:
+        """Spark compares a tuple with a null, but not with a tuple of nulls."""
+        return super().visit_empty_set_op_expr(type_[:1], expand_op, **kw)
 
     def visit_empty_set_expr(self, element_types: Any, **kw: Any) -> str:
         return f"SELECT {', '.join('NULL' for _ in element_types or [None])} WHERE false"

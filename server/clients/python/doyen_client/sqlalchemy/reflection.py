@@ -65,7 +65,6 @@ class Reflection(default.DefaultDialect):
                 "type": reflected(parse(kind)),
                 "nullable": True,
                 "default": defaults.get(name),
-                "autoincrement": False,
                 "comment": comment or None,
             }
             for name, kind, comment in table.columns
