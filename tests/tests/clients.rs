@@ -2,6 +2,7 @@
 
 mod commands;
 mod data;
+pub(crate) mod dbapi;
 mod failover;
 mod guidance;
 mod livy_batches;
