@@ -3,4 +3,13 @@
 from .dialect import DoyenDialect, DoyenHttpsDialect
 from .types import ARRAY, INTERVAL, MAP, STRING, STRUCT, TINYINT
 
-__all__ = ["ARRAY", "INTERVAL", "MAP", "STRING", "STRUCT", "TINYINT", "DoyenDialect", "DoyenHttpsDialect"]
+__all__ = [
+    "ARRAY",
+    "INTERVAL",
+    "MAP",
+    "STRING",
+    "STRUCT",
+    "TINYINT",
+    "DoyenDialect",
+    "DoyenHttpsDialect",
+]
