@@ -78,6 +78,8 @@ define! {
     Notebook,
     /// The packages of `tests/tests/clients/dbt.txt` in `DOYEN_TEST_DBT_PYTHON`.
     Dbt,
+    /// The packages of `tests/tests/clients/superset.txt` in `DOYEN_TEST_SUPERSET_PYTHON`.
+    Superset,
     /// The program of release 0.1.0.
     Release0_1_0,
     /// The program of release 0.2.0.
@@ -178,7 +180,9 @@ impl Need {
                 self.find_program().and(Self::Java.check(say))
             }
             Self::Newest3_5 | Self::Newest4_1 | Self::Newest4_3 => self.check_newest(say),
-            Self::Airflow | Self::Notebook | Self::Dbt => self.find_program().map(drop),
+            Self::Airflow | Self::Notebook | Self::Dbt | Self::Superset => {
+                self.find_program().map(drop)
+            }
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
             Self::Release0_3_0 => Release::V0_3_0.program().map(drop),
@@ -300,6 +304,7 @@ impl Need {
             Self::Notebook => Some("DOYEN_TEST_NOTEBOOK_PYTHON"),
             Self::Optimised => Some("DOYEN_TEST_OPTIMISED"),
             Self::Dbt => Some("DOYEN_TEST_DBT_PYTHON"),
+            Self::Superset => Some("DOYEN_TEST_SUPERSET_PYTHON"),
             _ => None,
         }
     }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod descriptions;
+mod dialect;
 mod full_stores;
 mod large;
 mod session;

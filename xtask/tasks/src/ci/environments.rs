@@ -104,6 +104,14 @@ const DBT: Environment = Environment {
     check: &["python", "-c", "import dbt.adapters.fabricspark"],
 };
 
+const SUPERSET: Environment = Environment {
+    title: "Superset",
+    folder: "superset-venv",
+    requirements: include_str!("../../../../tests/tests/clients/superset.txt"),
+    pythons: 11..=11,
+    check: &["python", "-c", "import superset"],
+};
+
 /// An environment, and the one from which it takes PySpark.
 pub(super) struct Packages {
     pub(super) own: Environment,
@@ -127,6 +135,7 @@ impl Packages {
             Need::Airflow => (AIRFLOW, None),
             Need::Notebook => (NOTEBOOK, None),
             Need::Dbt => (DBT, None),
+            Need::Superset => (SUPERSET, None),
             _ => return None,
         };
         Some(Self { own, spark })

@@ -1,0 +1,1 @@
+"""SQLAlchemy's own tests of a dialect. `doyen_client_compliance.py` runs them."""

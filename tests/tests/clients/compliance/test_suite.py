@@ -1,0 +1,3 @@
+"""The suite. `spark.py` says which of its tests do not apply."""
+
+from sqlalchemy.testing.suite import *  # noqa: F403
