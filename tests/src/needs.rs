@@ -180,16 +180,14 @@ impl Need {
                 self.find_program().and(Self::Java.check(say))
             }
             Self::Newest3_5 | Self::Newest4_1 | Self::Newest4_3 => self.check_newest(say),
-            Self::Airflow | Self::Notebook | Self::Dbt | Self::Superset => {
-                self.find_program().map(drop)
-            }
+            Self::Airflow | Self::Notebook | Self::Dbt => self.find_program().map(drop),
+            Self::Clients | Self::Optimised | Self::Superset => self.find_program().map(drop),
             Self::Release0_1_0 => Release::V0_1_0.program().map(drop),
             Self::Release0_2_0 => Release::V0_2_0.program().map(drop),
             Self::Release0_3_0 => Release::V0_3_0.program().map(drop),
             Self::Release1b809747 => Release::Commit1b809747.program().map(drop),
             Self::Release0_4_0 => Release::V0_4_0.program().map(drop),
             Self::Release0_5_0 => Release::V0_5_0.program().map(drop),
-            Self::Clients | Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(java().is_some(), NO_JAVA),
             Self::Jdk => has_javac().map_err(remedy("apt-get install openjdk-17-jdk-headless")),
             Self::Java17 => holds(

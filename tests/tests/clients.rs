@@ -2,7 +2,6 @@
 
 mod commands;
 mod data;
-pub(crate) mod dbapi;
 mod failover;
 mod guidance;
 mod livy_batches;

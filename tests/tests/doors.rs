@@ -1,6 +1,5 @@
 //! One real Spark, through each way in. `cargo xtask check` runs these; the other modules go deeper.
 
-use crate::clients::dbapi;
 use crate::connect::start_servers;
 use doyen_tests::api::Api;
 use doyen_tests::cluster::Cluster;
@@ -41,7 +40,7 @@ fn doyen(cluster: &Cluster, verb: &str, arguments: &[&str]) -> String {
     run(command.args(arguments)).unwrap().replace('\r', "")
 }
 
-#[needs(Spark, Clients)]
+#[needs(Spark)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_applications_and_sql_share() {
     let job_api = JobApi::without_archive(find_doyen(), &Need::Spark.python()).unwrap();
@@ -76,7 +75,6 @@ async fn jobs_applications_and_sql_share() {
         doyen(&cluster, "sql", &[query, "--format=csv"]),
         "word\nbe\nto\n"
     );
-    dbapi::driver_and_dialect_work(cluster.url(1), Some(CONTEXT)).await;
     stop_clean(cluster, &[CONTEXT]).await;
 }
 

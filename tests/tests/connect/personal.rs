@@ -82,7 +82,7 @@ async fn a_query_creates_it_within_permissions_and_quotas() {
 
     says(&query(&user("bo", &["jobs"])).await, 403, "contexts:start");
     let refused = query(&user("full", &["jobs", "contexts"])).await;
-    assert_eq!(refused.header("doyen-error"), Some("quota-exceeded"));
+    assert_eq!(refused.headers["doyen-error"], "quota-exceeded");
     let taken = al.call(Call::post("/contexts/personal:bo", "")).await;
     says(&taken.unwrap(), 400, "the personal context of that user");
     assert_eq!(get(&cluster.api(0), "/contexts").await, json!([]));

@@ -22,7 +22,7 @@ const SUBJECTS: [(&str, &str); 13] = [
         "spark.master spark.home spark.context spark.jobserver.max-jobs \
          spark.jobserver.context- spark.jobserver.dao-cleanup spark.jobserver.named-object \
          doyen.driver-access doyen.engine doyen.max-contexts doyen.max-queued \
-         doyen.python-packages doyen.max-fetch-size \
+         doyen.python-packages doyen.max-fetch-size doyen.personal-contexts \
          doyen.job- doyen.runs doyen.spares doyen.allowed-masters doyen.trust-job-authors",
     ),
     (

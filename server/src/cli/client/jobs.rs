@@ -56,7 +56,7 @@ pub(super) fn error(result: Option<&RawValue>) -> String {
     let error = exception(result);
     match error.error_class.as_str() {
         // The stack is Spark's, and says nothing about the query.
-        "doyen.QueryFailed" => error.message,
+        "doyen.QueryFailed" | "doyen.SessionEnded" => error.message,
         _ => output::error_object(&error),
     }
 }

@@ -3,6 +3,7 @@
 use super::SqlServers;
 use doyen_tests::api::Query;
 use doyen_tests::cli::Background;
+use doyen_tests::fixtures::stop_clean;
 use doyen_tests::needs::Need;
 use std::path::Path;
 use std::time::Duration;
@@ -20,6 +21,23 @@ async fn passes(python: &Path, settings: Query<'_>, scripts: &[&str]) {
         ended.ok();
     }
     site.stop().await;
+}
+
+#[needs(Heavy, Spark, Clients)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn driver_and_dialect_need_no_context() {
+    let defaults = "doyen { defaults = \"0.6\", spark-ui.port = 0 }";
+    let site = SqlServers::without_context(Need::Spark.python(), 1, defaults).await;
+    let python = Need::Clients.python();
+    site.user.install_client(&python).await;
+    for name in ["dbapi", "sqlalchemy", "recipe"] {
+        let script = site
+            .user
+            .script(&python, &format!("doyen_client_{name}.py"));
+        let ended = Background::new(script).end_within(SCRIPT_TIME_MAX).await;
+        ended.ok();
+    }
+    stop_clean(site.cluster, &["personal"]).await;
 }
 
 #[needs(Heavy, Spark, Clients)]

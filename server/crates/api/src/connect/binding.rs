@@ -108,7 +108,7 @@ impl Binding {
         }
     }
 
-    fn new_length(&self, length: u32) -> Result<u32, Status> {
+    pub(super) fn new_length(&self, length: u32) -> Result<u32, Status> {
         let bytes = u64::from(length) + self.addition.len() as u64;
         let max = self.message_bytes_max;
         let fitting = u32::try_from(bytes).ok().filter(|bytes| *bytes <= max);

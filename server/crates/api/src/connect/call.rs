@@ -107,6 +107,7 @@ async fn admit(
     }
     let access = &client.app.extras.access;
     *caller = access.caller(&head.headers, &client.connection).await?;
+    let caller = &*caller;
     caller
         .require(Permission::SparkConnect)
         .map_err(Error::from)?;
@@ -126,16 +127,27 @@ async fn admit(
     if !method.ends_work() {
         charge(&memory, WINDOW_BYTES as usize)?;
     }
-    let body = client.unless_stalled(Requests::begin(body)).await??;
-    let session = body.session();
-    let link = client.link(caller, Destination { context, session }, &head.headers);
-    let (link, is_new) = link.await.map_err(|why| match why {
-        NoLink::Failed(error) => error.into(),
-        NoLink::SessionEnded => Refusal {
-            ended_session: session.map(str::to_owned),
-            ..session::ended().into()
-        },
-    })?;
+    let link = async |session: Option<&str>| {
+        let link = client.link(caller, Destination { context, session }, &head.headers);
+        link.await.map_err(|why| match why {
+            NoLink::Failed(error) => error.into(),
+            NoLink::SessionEnded => Refusal {
+                ended_session: session.map(str::to_owned),
+                ..session::ended().into()
+            },
+        })
+    };
+    // A personal context waits for the session's id, since none is started for one that has ended.
+    let named = match context {
+        Some(_) => Some(link(None).await?),
+        None => None,
+    };
+    let bytes_max = named.as_ref().map(|(link, _)| link.offer.message_bytes_max);
+    let binding = Binding::new(caller.name(), bytes_max.unwrap_or(u32::MAX));
+    let body = Requests::begin(body, &binding);
+    let body = client.unless_stalled(body).await??;
+    let (link, is_new) = link(body.session()).await?;
+    let is_new = is_new || named.is_some_and(|(_, is_new)| is_new);
     if is_new || method.is_audited {
         audit(client, head, caller, None).await;
     }

@@ -1,5 +1,6 @@
 //! The session of a call, and what its client gets once that has ended with its driver.
 
+use super::binding::Binding;
 use super::grpc::{Code, Method, Status, field};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response};
@@ -30,14 +31,17 @@ enum Start<'a> {
 }
 
 impl Requests {
-    /// Reads as far as the id of the session.
-    pub(super) async fn begin(mut rest: Incoming) -> Result<Self, Status> {
+    /// Reads as far as the id of the session. It does not wait for a message that is too large.
+    pub(super) async fn begin(mut rest: Incoming, binding: &Binding) -> Result<Self, Status> {
         let mut start = Vec::new();
         while Start::of(&start) == Start::Incomplete
             && let Some(frame) = rest.frame().await
         {
             let frame = frame.map_err(|_| Code::Cancelled.because("the client has left"))?;
             start.extend(frame.into_data().unwrap_or_default());
+            if let Some([0, length @ ..]) = start.first_chunk::<PREFIX_BYTES>() {
+                binding.new_length(u32::from_be_bytes(*length))?;
+            }
         }
         Ok(Self { start, rest })
     }

@@ -182,6 +182,7 @@ pub(crate) const ERROR_CLASSES: &str = "\
 - `doyen.ProgramFailed`: An executable ended with a code other than 0, or by a signal.
 - `doyen.ApplicationFailed`: An application ended with a code other than 0.
 - `doyen.QueryFailed`: A statement of a query failed, or its rows exceed the size limit.
+- `doyen.SessionEnded`: A query was to resume a session that has ended. It has not run.
 - `doyen.InvalidStatement`: A session's statement is malformed, or its context has too many \
   sessions.
 - `doyen.SessionLost`: The statement's session has lost its variables: create a new one.

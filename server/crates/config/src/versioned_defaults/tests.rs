@@ -80,6 +80,17 @@ fn differences_are_those_of_the_file() {
         ("doyen.max-queued-jobs-per-context", "0", "100"),
         ("doyen.runs.max-per-server", "unlimited", "auto"),
         ("doyen.runs.max-memory-per-server", "unlimited", "auto"),
+        ("doyen.personal-contexts.enabled", "false", "true"),
+        (
+            "spark.context-settings.spark.session.hive.enabled",
+            "false",
+            "true",
+        ),
+        (
+            "spark.context-settings.doyen.sql.login-is-current-user",
+            "false",
+            "true",
+        ),
     ];
     assert_eq!(rows.collect::<Vec<_>>(), expected);
 }
