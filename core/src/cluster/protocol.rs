@@ -56,6 +56,8 @@ pub(super) struct Protocol {
     warned: Once<(Warning, Address), 64>,
     /// For each address of the roster, the member that had it before.
     predecessors: BTreeMap<Address, Identity>,
+    /// For each address of the roster, the last joiner that has it too, and when that first asked.
+    rivals: BTreeMap<Address, (Identity, Time)>,
 }
 
 /// The warnings that are reported once for each address.
@@ -82,6 +84,7 @@ impl Protocol {
             gossiper: Gossiper::new(now),
             warned: Once::default(),
             predecessors: BTreeMap::new(),
+            rivals: BTreeMap::new(),
         }
     }
 
@@ -173,6 +176,7 @@ impl Protocol {
             return;
         }
         self.check_full(from);
+        self.check_rival(from);
         let now = self.state.now;
         self.roster.joiners.on_join(now, from.clone(), generation);
         self.detector.expect(now, from);
@@ -373,19 +377,39 @@ impl Protocol {
         let removed = listed.filter(|member| !next.lists(member));
         self.predecessors
             .extend(removed.map(|member| (member.address.clone(), member.clone())));
-        self.predecessors
-            .retain(|address, _| next.listed.iter().any(|it| it.address == *address));
+        let is_listed = |address: &Address| next.listed.iter().any(|it| it.address == *address);
+        self.predecessors.retain(|address, _| is_listed(address));
+        self.rivals.retain(|address, _| is_listed(address));
     }
 
     /// A replaced member sends no heartbeats, unless two servers were given one address. A joiner that
     /// was refused does, until it has become its next incarnation.
     fn check_duplicate(&mut self, from: &Identity) {
-        let address = &from.address;
-        if self.predecessors.get(address) == Some(from)
-            && self
-                .warned
-                .is_new((Warning::DuplicateAddress, address.clone()))
-        {
+        if self.predecessors.get(&from.address) == Some(from) {
+            self.report_duplicate(&from.address);
+        }
+    }
+
+    /// Nor does a member send heartbeats long after its successor has asked to join.
+    fn check_rival(&mut self, joiner: &Identity) {
+        let address = &joiner.address;
+        let mut members = self.state.members().iter();
+        let Some(member) = members.find(|member| member.address == *address) else {
+            return;
+        };
+        let known = self.rivals.get(address).filter(|(it, _)| it == joiner);
+        let since = known.map_or(self.state.now, |(_, since)| *since);
+        self.rivals.insert(address.clone(), (joiner.clone(), since));
+        let late = since.after(self.state.times().unreachable_after());
+        let last = self.detector.last_heartbeat(member);
+        if last.is_some_and(|(at, _)| at >= late) {
+            self.report_duplicate(address);
+        }
+    }
+
+    fn report_duplicate(&mut self, address: &Address) {
+        let warning = (Warning::DuplicateAddress, address.clone());
+        if self.warned.is_new(warning) {
             self.state.warn(&format!(
                 "two servers use the address {address} at the same time: give each of them its own"
             ));

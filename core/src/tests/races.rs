@@ -206,6 +206,27 @@ fn f2_restart_is_no_duplicate() {
     assert_eq!(warnings(&world), [""; 0]);
 }
 
+/// The members reach only the first server at that address, so the second is never admitted.
+#[test]
+fn f2_duplicate_that_stays_outside_is_reported() {
+    let mut world = World::member(1, &[1, 2, 3], 1);
+    for second in 0..8 {
+        assert!(second > 5 || warnings(&world).is_empty());
+        let version = String::new();
+        let generation = world.roster().unwrap().generation;
+        world.says(
+            &reincarnated(3),
+            Message::Join {
+                generation,
+                version,
+            },
+        );
+        world.pass(secs(1));
+    }
+    assert_eq!(world.members(), [s(1), s(2), s(3)]);
+    assert_eq!(warnings(&world).len(), 1);
+}
+
 /// A restarted server asks to join, another one is admitted first, and its heartbeat is still on the way.
 #[test]
 fn f2_refused_joiner_is_no_duplicate() {

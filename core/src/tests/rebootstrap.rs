@@ -93,6 +93,20 @@ fn f4_outages_of_a_member_do_not_add_up() {
     }
 }
 
+/// After a pause, a member answers the waiting contacts before it has reached the store again.
+#[test]
+fn f4_storeless_answer_ends_an_outage() {
+    let mut world = cut_off(1, &[2, 3]);
+    link(&mut world, 3);
+    for _ in 0..2 {
+        world.pass(secs(15));
+        let seeds = seed_digest(&config().seeds);
+        let reason = NackReason::Storeless;
+        world.says(&s(3), Message::ContactNack { seeds, reason });
+    }
+    assert_eq!(bootstraps_after(world, 27_000), [reincarnated(1)]);
+}
+
 #[test]
 fn f4_offer_of_a_dead_member_delays_nothing() {
     let mut world = cut_off(1, &[2, 3]);
@@ -292,8 +306,8 @@ fn f4_storeless_member_is_kept_while_it_answers() {
     type Then = fn(&mut World);
     let cases: [(u64, Then, u64); 4] = [
         (9, |_| (), 10),
-        (8, |_| (), 27),
-        (9, |world| answers(world, NackReason::Leaving), 27),
+        (8, |_| (), 8 + 27),
+        (9, |world| answers(world, NackReason::Leaving), 9 + 27),
         (9, |world| ack(world, 3), 9 + 27),
     ];
     for (seconds, then, at) in cases {

@@ -28,9 +28,9 @@
 //! is off refuses nothing, so its member may be alive. In both cases a server first waits one
 //! `candidate-delay` for each earlier seed node that it is connected to, up to five.
 //!
-//! The longer stall counts from the last offer of a member that has then fallen silent, if that is later
-//! than the last store heartbeat. So two outages of a member do not add up. A member that is silent for
-//! less than three seconds at a time, and yet does not take the singleton, counts as one without the store.
+//! The longer stall counts from the last answer of a member that has then fallen silent, if that is
+//! later than the last store heartbeat. So the outages of a member do not add up, unless it has not
+//! answered between them, or each is shorter than three seconds.
 //!
 //! Only time in which the store responded counts, since an outage also stops the store heartbeat.
 //! An outage suspends the wait without restarting it. After the outage, the holder gets

@@ -37,8 +37,8 @@ use std::time::Duration;
 /// The interval of the rounds of `Contact`.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A member whose last offer is this many rounds old has stopped offering.
-const ROUNDS_UNTIL_LAPSED: u32 = 3;
+/// A member whose last answer is this many rounds old is silent.
+const ROUNDS_UNTIL_SILENT: u32 = 3;
 
 /// The answers of the connected peers.
 #[derive(Clone, Debug, Default)]
@@ -48,8 +48,8 @@ pub(crate) struct Contacts {
     members: BTreeMap<Identity, Answer>,
     /// For each member that answered `Storeless`, the rounds that have begun since.
     storeless: BTreeMap<Identity, u32>,
-    /// For each member of the roster that has ever offered to admit us.
-    offers: BTreeMap<Identity, Offers>,
+    /// For each member of the roster that has ever answered.
+    outages: BTreeMap<Identity, Outages>,
     /// The servers that know of no cluster.
     uninitialised: BTreeSet<Address>,
     /// The rounds since a member last answered that it can admit us. Time would also count a pause of
@@ -69,14 +69,15 @@ enum Answer {
     CannotAdmit,
 }
 
-/// When a member was last known to work, by the store's uptime.
+/// What a member's answers show of its outages. Times are the store's uptime.
 #[derive(Clone, Copy, Debug, Default)]
-struct Offers {
-    /// Its last offer, with the rounds that have begun since.
-    latest: Option<(Duration, u32)>,
-    /// The last offer after which it fell silent or lost the store. A later offer leaves it, since a
-    /// member that is back needs time to take the singleton.
-    lapsed: Duration,
+struct Outages {
+    /// Its last answer, with the rounds that have begun since. Any answer counts: a member that wakes
+    /// from a pause says that it lacks the store, until it has reached that again.
+    last_answer: Option<(Duration, u32)>,
+    /// When it last fell silent or lost the store. A later answer leaves this, since a member that is
+    /// back needs time to take the singleton.
+    latest_began: Duration,
 }
 
 impl Contacts {
@@ -103,10 +104,7 @@ impl Contacts {
         self.members.insert(from.clone(), Answer::CanAdmit);
         self.storeless.remove(from);
         self.rounds_without_offer = 0;
-        if state.members().contains(from) {
-            let offers = self.offers.entry(from.clone()).or_default();
-            offers.latest = Some((state.store.uptime(state.now), 0));
-        }
+        self.note_answer(state, from, false);
     }
 
     pub(crate) fn on_nack(
@@ -117,6 +115,11 @@ impl Contacts {
         reason: NackReason,
     ) {
         self.compare_seeds(state, from, seeds);
+        self.note_answer(
+            state,
+            from,
+            reason == NackReason::Storeless && self.can_admit(from),
+        );
         self.forget(from);
         match reason {
             // Only this answer counts as evidence that no cluster exists.
@@ -130,13 +133,20 @@ impl Contacts {
             NackReason::Storeless => {
                 self.members.insert(from.clone(), Answer::CannotAdmit);
                 self.storeless.insert(from.clone(), 0);
-                // It has gone on offering for this long without the store.
-                let unnoticed = state.times().unreachable_after();
-                if let Some(offers) = self.offers.get_mut(from) {
-                    offers.lapse(unnoticed);
-                }
             }
         }
+    }
+
+    fn note_answer(&mut self, state: &State, from: &Identity, has_lost_store: bool) {
+        if !state.members().contains(from) {
+            return;
+        }
+        let outages = self.outages.entry(from.clone()).or_default();
+        if has_lost_store {
+            // It has gone on offering for this long without the store.
+            outages.begin(state.times().unreachable_after());
+        }
+        outages.last_answer = Some((state.store.uptime(state.now), 0));
     }
 
     /// Notes what a dial has shown, and contacts a peer as soon as its connection is up.
@@ -179,9 +189,9 @@ impl Contacts {
         for rounds in self.storeless.values_mut() {
             *rounds = rounds.saturating_add(1);
         }
-        self.offers
+        self.outages
             .retain(|member, _| state.members().contains(member));
-        self.offers.values_mut().for_each(Offers::begin_round);
+        self.outages.values_mut().for_each(Outages::begin_round);
         for peer in connected {
             contact(state, peer);
         }
@@ -230,10 +240,10 @@ impl Contacts {
         rounds.is_some_and(|rounds| *rounds <= 1)
     }
 
-    /// F4: the store's uptime when this member's latest outage began, as far as its offers show.
+    /// F4: the store's uptime when this member's latest outage began, as far as its answers show.
     pub(super) fn outage_began(&self, member: &Identity) -> Duration {
-        let offers = self.offers.get(member);
-        offers.map_or(Duration::ZERO, |offers| offers.lapsed)
+        let outages = self.outages.get(member);
+        outages.map_or(Duration::ZERO, |it| it.latest_began)
     }
 
     /// Whether the last dial of this address was refused.
@@ -256,20 +266,20 @@ impl Contacts {
     }
 }
 
-impl Offers {
+impl Outages {
     fn begin_round(&mut self) {
-        if let Some((_, rounds)) = &mut self.latest {
+        if let Some((_, rounds)) = &mut self.last_answer {
             *rounds = rounds.saturating_add(1);
-            if *rounds >= ROUNDS_UNTIL_LAPSED {
-                self.lapse(Duration::ZERO);
+            if *rounds >= ROUNDS_UNTIL_SILENT {
+                self.begin(Duration::ZERO);
             }
         }
     }
 
-    /// The member's outage began this much `earlier` than its last offer.
-    fn lapse(&mut self, earlier: Duration) {
-        if let Some((at, _)) = self.latest.take() {
-            self.lapsed = self.lapsed.max(at.saturating_sub(earlier));
+    /// An outage began this much `earlier` than the member's last answer.
+    fn begin(&mut self, earlier: Duration) {
+        if let Some((at, _)) = self.last_answer.take() {
+            self.latest_began = self.latest_began.max(at.saturating_sub(earlier));
         }
     }
 }
