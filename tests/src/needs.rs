@@ -74,6 +74,8 @@ define! {
     Newest4_1,
     /// The same for Spark 4.3, in `DOYEN_TEST_NEWEST_PYTHON_4_3`.
     Newest4_3,
+    /// As `Connect`, with `tests/tests/analysts/requirements.txt`, in `DOYEN_TEST_ANALYSTS_PYTHON`.
+    Analysts,
     /// The packages of `tests/tests/clients/notebook.txt` in `DOYEN_TEST_NOTEBOOK_PYTHON`.
     Notebook,
     /// The packages of `tests/tests/clients/dbt.txt` in `DOYEN_TEST_DBT_PYTHON`.
@@ -185,7 +187,7 @@ impl Need {
             Self::Release1b809747 => Release::Commit1b809747.program().map(drop),
             Self::Release0_4_0 => Release::V0_4_0.program().map(drop),
             Self::Release0_5_0 => Release::V0_5_0.program().map(drop),
-            Self::Clients | Self::Optimised => self.find_program().map(drop),
+            Self::Analysts | Self::Clients | Self::Optimised => self.find_program().map(drop),
             Self::Java => holds(java().is_some(), NO_JAVA),
             Self::Jdk => has_javac().map_err(remedy("apt-get install openjdk-17-jdk-headless")),
             Self::Java17 => holds(
@@ -294,6 +296,7 @@ impl Need {
             Self::Connect | Self::ConnectClient => Some("DOYEN_TEST_CONNECT_PYTHON"),
             Self::Connect4 => Some("DOYEN_TEST_CONNECT_PYTHON_4"),
             Self::Connect4_3 => Some("DOYEN_TEST_CONNECT_PYTHON_4_3"),
+            Self::Analysts => Some("DOYEN_TEST_ANALYSTS_PYTHON"),
             Self::Newest3_5 => Some("DOYEN_TEST_NEWEST_PYTHON_3_5"),
             Self::Newest4_1 => Some("DOYEN_TEST_NEWEST_PYTHON_4_1"),
             Self::Newest4_3 => Some("DOYEN_TEST_NEWEST_PYTHON_4_3"),

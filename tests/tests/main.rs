@@ -7,6 +7,7 @@
 extern crate doyen_tests;
 
 mod access;
+mod analysts;
 mod applications;
 mod backup;
 mod bad_input;

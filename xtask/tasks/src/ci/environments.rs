@@ -32,6 +32,17 @@ const CONNECT_4_3: Environment = Environment {
     ..CONNECT_4
 };
 
+const ANALYSTS: Environment = Environment {
+    title: "dbt-spark and Ibis",
+    folder: "analysts-venv",
+    requirements: concat!(
+        include_str!("../../../../tests/tests/connect/requirements.txt"),
+        include_str!("../../../../tests/tests/analysts/requirements.txt"),
+    ),
+    check: &["python", "-c", "import dbt.adapters.spark, grpc, ibis"],
+    ..CONNECT
+};
+
 /// The newest patch of a Spark, and the packages of its Connect client.
 const NEWEST_3_5: [Environment; 2] = [
     Environment {
@@ -118,6 +129,7 @@ impl Packages {
             Need::Spark => (PYSPARK, None),
             Need::Spark4 => (PYSPARK_4, None),
             Need::Connect | Need::ConnectClient => (CONNECT, Some(PYSPARK)),
+            Need::Analysts => (ANALYSTS, Some(PYSPARK)),
             Need::Connect4 => (CONNECT_4, Some(PYSPARK_4)),
             Need::Connect4_3 => (CONNECT_4_3, Some(PYSPARK_4_3)),
             Need::Newest3_5 => newest(NEWEST_3_5),
