@@ -5,6 +5,7 @@ use crate::description::{Description, array, schema, string};
 use crate::http::reply::{self, Outcome};
 use crate::http::request::ApiRequest;
 use axum::http::StatusCode;
+use doyen_auth::ANONYMOUS;
 use doyen_service::Error;
 use doyen_service::connect_sessions::{self, VisibleSession};
 use doyen_stores::logs::status;
@@ -51,7 +52,10 @@ impl From<VisibleSession> for ConnectSession {
         let session = visible.session;
         Self {
             id: session.id,
-            user: session.user,
+            user: match session.user.is_empty() {
+                true => ANONYMOUS.to_owned(),
+                false => session.user,
+            },
             context: visible.context,
             start_time: instant(session.started),
             queries: session.queries.into_iter().map(Into::into).collect(),

@@ -21,9 +21,9 @@ private[doyen] final class ConnectClients {
   /** Spark 3.5 has no event for a session that it ends. */
   def look(): Unit = synchronized {
     val now = ConnectSessions.all.map(session => (session.user, session.id) -> session).toMap
-    for ((user, id) <- now.keySet -- open.keySet) log(s"session $id of $user has begun")
+    for ((user, id) <- now.keySet -- open.keySet) log(s"session $id of ${shown(user)} has begun")
     for ((user, id) <- open.keySet -- now.keySet) {
-      log(s"session $id of $user has ended")
+      log(s"session $id of ${shown(user)} has ended")
       ended += known(user, id)
       if (ended.size > EndedMax) ended -= ended.head
     }
@@ -46,12 +46,12 @@ private[doyen] final class ConnectClients {
     val ofSessions = queries.all
     val all = synchronized(open.toList).map { case (key, (_, seen)) => (key, seen, ofSessions.getOrElse(key, Nil)) }
     val ordered = all.sortBy { case (key, seen, own) => (own.forall(_.ended.isDefined), -seen, key) }.take(SessionsMax)
-    val shown = ordered.flatMap(_._3).sortBy(_.ended.isDefined).take(QueriesMax).toSet
+    val fitting = ordered.flatMap(_._3).sortBy(_.ended.isDefined).take(QueriesMax).toSet
     for (((user, id), seen, own) <- ordered) yield Map(
       "id" -> id.take(NameCharsMax),
       "user" -> user.take(NameCharsMax),
       "started" -> seen,
-      "queries" -> own.filter(shown).map { query =>
+      "queries" -> own.filter(fitting).map { query =>
         Map(
           "id" -> query.id.take(NameCharsMax),
           "status" -> query.status,
@@ -94,6 +94,9 @@ private[doyen] object ConnectClients {
   /** Names come from clients. */
   def log(text: String): Unit =
     System.err.println("doyen: Spark Connect: " + text.take(1000).replaceAll("\\p{Cntrl}", "?"))
+
+  /** Without logins, a client may give no name. */
+  def shown(user: String): String = if (user.isEmpty) "anonymous" else user
 
   /** Without logins, a gateway does not know the name that a client gives. */
   private def known(user: String, id: String) = (if (ConnectSessions.haveLogins) user else "") -> id

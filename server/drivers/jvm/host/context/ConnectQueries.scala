@@ -55,7 +55,7 @@ private final class ConnectQueries extends SparkListener {
   private def end(tag: String, status: String, time: Long): Unit = synchronized {
     for (query <- queries.get(tag) if query.ended.isEmpty) {
       queries(tag) = query.copy(status = status, ended = Some(time))
-      ConnectClients.log(s"query ${query.id} of ${query.user} has ended as $status after ${time - query.started} ms")
+      ConnectClients.log(s"query ${query.id} of ${ConnectClients.shown(query.user)} has ended as $status after ${time - query.started} ms")
       val ended = queries.toList.filter { case (_, other) =>
         other.ended.isDefined && other.session == query.session && other.user == query.user
       }

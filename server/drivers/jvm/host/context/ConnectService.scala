@@ -102,7 +102,11 @@ private[doyen] final class ConnectService(shared: Shared) {
     val clients = shared.connectClients
     shared.context.addSparkListener(clients.queries)
     if (!SPARK_VERSION.startsWith("3.")) {
-      clients.manager = Some(key => call(call(companion, "sessionManager"), "closeSession", key))
+      val manager = call(companion, "sessionManager")
+      // From Spark 4.1 on, a flag says whether the session's id may be used again.
+      val close = manager.getClass.getMethods.filter(_.getName == "closeSession").minBy(_.getParameterCount)
+      val flags = List.fill(close.getParameterCount - 1)(java.lang.Boolean.FALSE)
+      clients.manager = Some(key => unwrapped(close.invoke(manager, key :: flags: _*)))
     }
     Jobs.background("watch-connect-sessions") {
       while (!shared.context.isStopped) {
