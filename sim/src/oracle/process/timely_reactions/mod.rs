@@ -88,6 +88,8 @@ struct Server {
     /// It was notified of missed changes and has not read since.
     missed: bool,
     announcements: Announcements,
+    /// When a member last joined or left its side. After a one-way cut, that can be two timeouts late.
+    side_changed: Time,
     calls: StoreOperations,
 }
 
@@ -224,14 +226,20 @@ impl Oracle for TimelyReactions {
 /// to wait for, and the other side acts after `downing-delay`.
 fn decision_timeout(facts: &Facts) -> Duration {
     let delay = facts.times.downing_delay();
-    // A side must have been unchanged for this long (R4).
-    let steady = (delay * 3 / 4).max(PAUSE * 4);
-    let known = facts.times.unreachable_after().saturating_add(steady);
+    let known = facts
+        .times
+        .unreachable_after()
+        .saturating_add(steady_after(facts));
     if facts.envelope.is_steady(facts.at, known) {
         delay / 2
     } else {
         delay.saturating_mul(2)
     }
+}
+
+/// A side must have been unchanged for this long (R4).
+fn steady_after(facts: &Facts) -> Duration {
+    (facts.times.downing_delay() * 3 / 4).max(PAUSE * 4)
 }
 
 /// Whether connectivity has not changed for a while.
@@ -419,11 +427,9 @@ impl Server {
             && (cause == Cause::Read || is_connectivity_steady(facts))
             && runs_true(process, Duration::ZERO, facts)
         {
-            self.owes(
-                Reaction::Split(clock, cause),
-                clock.after(decision_timeout(facts)),
-                false,
-            );
+            let steady = self.side_changed.after(steady_after(facts) + PAUSE);
+            let due = clock.after(decision_timeout(facts)).max(steady);
+            self.owes(Reaction::Split(clock, cause), due, false);
         } else if is_member {
             excused!(NAME, "split");
         }
@@ -436,6 +442,7 @@ impl Server {
                 .announcements
                 .heartbeat(clock, heartbeat, &process.identity)
         {
+            self.side_changed = clock;
             self.cancel_decision();
         }
     }
@@ -549,6 +556,9 @@ impl Server {
             event,
             ClusterEvent::Reachable { .. } | ClusterEvent::Unreachable { .. }
         );
+        if has_changed {
+            self.side_changed = clock;
+        }
         if self.announcements.reaches_all() || has_changed {
             self.cancel_decision();
         }
