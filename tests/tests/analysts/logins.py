@@ -161,8 +161,8 @@ def ending_a_session_frees_its_cache() -> None:
     equal(spark.range(77).cache().count(), 77)
     assert watcher.range(77).storageLevel.useMemory
     session = spark.client._session_id
-    shown = ann.doyen("contexts", "show", "shared")
-    assert re.search(f"{session} +OPEN .* session of bob", shown), shown
+    listed = f"{session} +OPEN .* session of bob"
+    until("it is listed", lambda: re.search(listed, ann.doyen("contexts", "show", "shared")), 60)
     bob.doyen("kill", session)
     until("the cache is freed", lambda: not watcher.range(77).storageLevel.useMemory, 60)
     for _ in range(2):
@@ -182,7 +182,7 @@ def only_its_user_kills_the_query_of_a_dead_client() -> None:
     for command in [["jobs"], ["contexts", "show", "shared"]]:
         assert query not in bob.doyen(*command)
     contains(bob.doyen("kill", query, code=1), "404")
-    for command in [["jobs"], ["contexts", "show", "shared"]]:
+    for command in [["jobs"], ["jobs", query[:8]], ["contexts", "show", "shared"]]:
         assert re.search(f"{query} +RUNNING", ann.doyen(*command))
     contains(ann.doyen("kill", query[:8]), f"Killed Spark Connect query {query}")
     until("it has ended", lambda: "RUNNING" not in ann.doyen("jobs"), 60)

@@ -53,6 +53,19 @@ pub(super) fn print(sessions: &[ConnectSession]) {
     output::table(&headings, &["what"], rows);
 }
 
+/// Prints the sessions whose id, or that of one of their queries, begins with this text. False if there
+/// is none.
+pub(super) async fn show(client: &Client, text: &str) -> bool {
+    let mut sessions = list(client).await;
+    sessions.retain(|session| {
+        let mut ids = session.queries.iter().map(|query| &query.id);
+        let is_meant = |id: &String| text.len() >= PREFIX_LENGTH_MIN && id.starts_with(text);
+        is_meant(&session.id) || ids.any(is_meant)
+    });
+    print(&sessions);
+    !sessions.is_empty()
+}
+
 /// Ends the session or query whose id begins with this text. `None` if there is none.
 pub(super) async fn kill(client: &Client, text: &str, json: bool) -> Option<Result<(), Error>> {
     if text.len() < PREFIX_LENGTH_MIN {

@@ -118,7 +118,11 @@ pub(super) async fn list_or_show(
                 "filters are for the list, not for one job".to_owned(),
             ));
         }
-        return job_details::show(client, &ids::resolve(client, job).await?, json).await;
+        let id = ids::resolve(client, job).await?;
+        return match job_details::show(client, &id, json).await {
+            Err(Error::Failed(_)) if !json && connect_sessions::show(client, &id).await => Ok(()),
+            shown => shown,
+        };
     }
     if json {
         let jobs: Vec<Value> = list(client, args, json).await?;
