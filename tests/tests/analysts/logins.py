@@ -175,8 +175,11 @@ def only_its_user_kills_the_query_of_a_dead_client() -> None:
         try:
             # Before that, `sql()` is a short query with the same text.
             equal(client.stdout.readline(), "analysed\n")
-            listed = r"(\S+) +RUNNING .* endless .* ann\n"
-            query = until("it is listed", lambda: re.search(listed, ann.doyen("jobs")))[1]
+            # The list is a second old, so the short one can still be shown as running.
+            listed = r"(?s)(\S+) +RUNNING [^\n]* endless .* FINISHED [^\n]* endless "
+            show = ["contexts", "show", "shared"]
+            query = until("it is listed", lambda: re.search(listed, ann.doyen(*show)))[1]
+            assert re.search(f"{query} +RUNNING .* endless .* ann\n", ann.doyen("jobs"))
         finally:
             client.kill()
     for command in [["jobs"], ["contexts", "show", "shared"]]:

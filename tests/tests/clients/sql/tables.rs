@@ -209,15 +209,16 @@ async fn lost_tables_on_spark_4() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn embedded_metastore_with_several_servers() {
     let site = SqlServers::without_context(Need::Spark.python(), 2, "").await;
-    let words = "embedded metastore in one server's data directory";
-    let line = "contexts create sql --set spark.session.hive.enabled=true";
-    warns(&site.user.run(line).await, words);
-    for text in [
-        "create table if not exists t (a int)",
-        "insert into t values (5)",
-    ] {
-        warns(&sql(&site, text).await, words);
+    let create = "contexts create sql --set spark.session.hive.enabled=true";
+    let insert = "create table t (a int); insert into t values (5)";
+    // The servers of an embedded store share their data directory.
+    for ended in [site.user.run(create).await, sql(&site, insert).await] {
+        ended.ok();
+        assert!(!ended.stderr.contains("can be lost"), "{}", ended.stderr);
     }
+    site.user.run("contexts delete sql").await.ok();
+    site.user.run(create).await.ok();
+    assert_eq!(site.rows("select * from t").await, json!([[5]]));
     site.stop().await;
 }
 
