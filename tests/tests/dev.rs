@@ -179,7 +179,7 @@ async fn the_printed_commands_run_a_script() {
     let export = format!("terminal:\n  export DOYEN_URL={}\n", user.url());
     let shown = shown.replace("http://127.0.0.1:8090", &user.url());
     let (_, connect) = greeting.split_once("sc://").unwrap();
-    let (connect, _) = connect.split_once('/').unwrap();
+    let (connect, _) = connect.split_once('\n').unwrap();
     let shown = shown.replace("127.0.0.1:15002", connect);
     assert_eq!(greeting, shown.replace("terminal:\n", &export));
 

@@ -69,7 +69,7 @@ const ROUTES: &[(&str, &str, Other, u16)] = &[
     ("GET /jobs/{id}/files", "jobs:read", Missing(404), 404),
     ("POST /contexts/{name}/sql", "jobs:start", Missing(404), 400),
     // This site has neither personal contexts nor Spark Connect; `connect` and `analysts` have.
-    ("POST /sql", "jobs:start", NoOwner, 400),
+    ("POST /sql", "jobs:start", NoOwner, 404),
     ("GET /connect/sessions", "jobs:read", Filtered, 200),
     ("DELETE /connect/sessions/{id}", "jobs:delete", NoOwner, 404),
     ("DELETE /connect/queries/{id}", "jobs:delete", NoOwner, 404),

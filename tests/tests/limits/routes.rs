@@ -124,7 +124,7 @@ const ROUTES: &[(&str, Body, &[u16])] = &[
     ("POST /jobs/{id}/rerun", None, &[202]),
     ("POST /contexts/{name}", TREE, &[400]),
     ("POST /contexts/{name}/sql", QUERY, &[400]),
-    ("POST /sql", QUERY, &[400]),
+    ("POST /sql", QUERY, &[404]),
     ("GET /connect/sessions", None, &[200]),
     ("DELETE /connect/sessions/{id}", None, &[404]),
     ("DELETE /connect/queries/{id}", None, &[404]),

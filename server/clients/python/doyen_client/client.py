@@ -397,7 +397,7 @@ class Client(Sharing):
         try:
             return self._submit(request)
         except RequestError as error:
-            if context is None and error.status in (404, 405):
+            if context is None and error.status in (404, 405) and "context" not in str(error):
                 remedy = "a server without contexts for each user needs the name of one as context="
                 error.args = (f"{error.args[0].rstrip('.')}; {remedy}", *error.args[1:])
             raise

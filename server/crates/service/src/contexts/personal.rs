@@ -114,7 +114,7 @@ async fn create(service: &Service, caller: &Caller) -> Result<bool, Error> {
 
 fn template(service: &Service) -> Result<&Value, Error> {
     service.extras.personal_contexts.as_ref().ok_or_else(|| {
-        Error::Invalid(format!(
+        Error::not_found(format!(
             "name a context: this site has no personal contexts ({ENABLED})"
         ))
     })

@@ -315,8 +315,10 @@ pub(crate) fn personal_query() -> Description {
             "As `POST /contexts/{name}/sql`. If that context does not run, this creates it first, \
              which needs the permission `contexts:start`.",
         )
-        .error(400, "The site has no personal contexts.")
-        .error(404, "The context has passed to another owner.")
+        .error(
+            404,
+            "The site has no personal contexts, or the caller's has passed to another owner.",
+        )
         .error(500, "The context has failed to start.")
 }
 
