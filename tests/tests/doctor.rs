@@ -156,7 +156,13 @@ fn volatile_table_locations_are_named() {
     let absolute = "spark.context-settings.spark.sql.warehouse.dir=/tables";
     check(1, &[], "warn", "catalog is in the driver's memory");
     check(1, &[hive], "ok", "data directory");
-    check(2, &[hive], "warn", "data directory");
+    // Only the servers of an embedded store must share that folder.
+    let defaults = "doyen.defaults=\"0.6\"";
+    check(2, &[defaults], "ok", "data directory");
+    let port = ports::free(1).unwrap()[0];
+    let url = format!("doyen.postgres.url=\"postgres://doyen@127.0.0.1:{port}/doyen\"");
+    let postgres = [defaults, "doyen.store=postgres", &url];
+    check(2, &postgres, "warn", "data directory");
     check(
         1,
         &[hive, cluster_mode],
