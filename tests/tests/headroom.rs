@@ -113,6 +113,7 @@ async fn results_exceed_zookeepers_heap() {
     results_outgrow_zookeeper(3_000, 16, Some(80)).await;
 }
 
+#[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_store_refuses_until_expiry() {
     let mut cluster = cluster_with(1, &format!("{SLOTS}doyen.store-budget = 256k")).await;
@@ -205,7 +206,7 @@ async fn unstored_result_is_explained() {
     stop_clean(cluster, &[CONTEXT]).await;
 }
 
-#[needs(Postgres)]
+#[needs(Heavy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_postgresql_snapshot_is_reported() {
     let store = Postgres::start().await.unwrap();

@@ -32,7 +32,7 @@ async fn site(servers: usize, extra: &str, with_hdfs: bool) -> Site {
 }
 
 /// No job runs twice, no request fails, and all servers come back.
-#[needs(Java, Hosts, HaProxy)]
+#[needs(Heavy, Java, Hosts, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_fault_loses_a_job() {
     let mut site = site(3, "", true).await;

@@ -129,6 +129,7 @@ async fn every_request_gets_first_failure() {
 }
 
 /// It is shown, and does not count against the timeout.
+#[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compilation_outlives_its_context() {
     let outlives = async |is_killed: bool| {

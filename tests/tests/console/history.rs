@@ -237,6 +237,7 @@ async fn data_files_and_upload_warnings() {
 }
 
 /// That notice stands below the one about a lost server.
+#[needs(Heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn same_failures_share_one_notice() {
     let mut cluster = cluster(2).await;

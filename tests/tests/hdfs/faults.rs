@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 const SOON: Duration = Duration::from_secs(120);
 
 /// One HDFS for all: a new one takes ten seconds.
-#[needs(Java)]
+#[needs(Heavy, Java)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_name_node() {
     let mut servers = servers(2, false).await;

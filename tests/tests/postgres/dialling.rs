@@ -58,7 +58,7 @@ async fn timeout_names_its_step() {
     tokio::join!(steps, reports(&store, "connecting failed"));
 }
 
-#[needs(Postgres)]
+#[needs(Heavy, Postgres)]
 #[tokio::test]
 async fn slow_server_is_connected() {
     let server = server().await;
