@@ -315,8 +315,10 @@ impl<T> Handle<'_, T> {
         self.protocol.links.connected().contains(peer)
     }
 
-    /// Whether a member is this node, or reachable and connected.
-    pub(crate) fn is_alive(&self, member: &Identity) -> bool {
+    /// Whether a member is this node, or reachable and connected. A dead one stays among the
+    /// [members](Self::members) until it is downed.
+    #[must_use]
+    pub fn is_alive(&self, member: &Identity) -> bool {
         let is_reachable = self.protocol.topology.connectivity.is_reachable(member);
         member == self.me() || (is_reachable && self.is_connected(member))
     }

@@ -12,7 +12,7 @@ use doyen_cluster_stores::embedded::EmbeddedStore;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
 use doyen_runtime::store::MetaDataDao;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -61,7 +61,8 @@ fn survivor_finishes_the_jobs() -> Result<()> {
         cluster.printed(1, "accepted").len() + cluster.printed(1, "unconfirmed").len()
     };
     cluster.wait(|cluster| answered(cluster) == 4)?;
-    wait_until_empty(folder.path())?;
+    let survivor = cluster.printed(1, "joined ").pop_first();
+    wait_until_empty(folder.path(), &survivor.ok_or("no identity")?)?;
     // Every accepted job has left the store, so it must have run.
     cluster.wait(|cluster| {
         let ran = [0, 1].map(|at| cluster.printed(at, "running queue/job-"));
@@ -71,14 +72,25 @@ fn survivor_finishes_the_jobs() -> Result<()> {
     })
 }
 
-/// Asks the store, since a member may die between a commit and its line.
+/// Asks the store, since a member may die between a commit and its line. Fails if the dead member
+/// gets a job again.
 #[tokio::main(flavor = "current_thread")]
-async fn wait_until_empty(folder: &Path) -> Result<()> {
+async fn wait_until_empty(folder: &Path, survivor: &str) -> Result<()> {
     let store = EmbeddedStore::open(folder, std::env::current_exe()?)?;
     let jobs = Query::default().with_folder(Key::new("queue"));
     let deadline = Instant::now() + TIMEOUT;
+    let mut leases_of_dead = BTreeMap::new();
     loop {
-        match store.read(jobs.clone()).await {
+        let outcome = store.read(jobs.clone()).await;
+        if let ReadOutcome::Snapshot(found) = &outcome {
+            for (job, record) in found.records.iter() {
+                if record.value != "null" && !record.value.contains(survivor) {
+                    let first = *leases_of_dead.entry(job.clone()).or_insert(record.version);
+                    assert_eq!(record.version, first, "{job:?} went to {}", record.value);
+                }
+            }
+        }
+        match outcome {
             ReadOutcome::Snapshot(found) if found.records.is_empty() => return Ok(()),
             left if Instant::now() > deadline => return Err(format!("{left:?}").into()),
             _ => tokio::time::sleep(Duration::from_millis(100)).await,

@@ -105,8 +105,9 @@ impl Service for Queue {
             {
                 // Only the singleton holder gets here. The worker finds the lease in the store.
                 self.turn += 1;
-                let worker = node.members()[self.turn % node.members().len()].clone();
-                node.commit(write.put(job, encode(&Some(worker)), version), None);
+                let alive = node.members().iter().filter(|it| node.is_alive(it));
+                let worker = alive.cycle().nth(self.turn % node.members().len()).cloned();
+                node.commit(write.put(job, encode(&worker), version), None);
             }
         }
         let new = own.difference(&self.own).cloned();
