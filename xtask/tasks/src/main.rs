@@ -119,8 +119,11 @@ enum Bench {
     Follow(bench::follow::Options),
     /// Latency and throughput of the Spark Connect gateway, compared with a port of the driver.
     Connect(bench::connect::Options),
-    /// Time of a script from `doyen run` to its exit: cold, warm and shared, beside `spark-submit`.
+    /// Time of a script from `doyen run` to its exit: cold, warm, shared and as a project, beside
+    /// `spark-submit`.
     Application(bench::application::Options),
+    /// When the first and the last of many runs end that start at once, compared with one alone.
+    Backfill(bench::application::backfill::Options),
     /// Start time of a Spark context, compared with Spark alone.
     Context(bench::spark::ContextOptions),
     /// How long a job takes that does nothing, beside an executable that does nothing.
@@ -212,6 +215,9 @@ fn main() -> ExitCode {
         Verb::Bench(Bench::Follow(options)) => block_on(bench::follow::run(options)),
         Verb::Bench(Bench::Connect(options)) => block_on(bench::connect::run(options)),
         Verb::Bench(Bench::Application(options)) => block_on(bench::application::run(options)),
+        Verb::Bench(Bench::Backfill(options)) => {
+            block_on(bench::application::backfill::run(options))
+        }
         Verb::Bench(Bench::Context(options)) if options.spare => {
             block_on(bench::spare::run(options))
         }

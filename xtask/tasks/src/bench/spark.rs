@@ -218,24 +218,28 @@ pub(crate) async fn statement(options: StatementOptions) -> Result<Verdict> {
     end(cluster, machine, &options.common, result).await
 }
 
-/// The times from each statement's POST until a GET has its output.
 async fn repeat_statement(session: &Session, length: Duration) -> Result<Times> {
     let mut times = Times::default();
     let begun = Instant::now();
     while begun.elapsed() < length {
-        let start = Instant::now();
-        let path = format!("/statements/{}", session.post("pyspark", "pass").await?);
-        let mut statement = session.get(&path).await?;
-        while statement["output"].is_null() && start.elapsed() < START_WITHIN {
-            statement = session.get(&path).await?;
-        }
-        ensure!(
-            statement["output"]["status"] == "ok",
-            "a statement has failed: {statement}"
-        );
-        times.add(in_ms(start));
+        times.add(time_statement(session, "pyspark", "pass").await?);
     }
     Ok(times)
+}
+
+/// The time from a statement's POST until a GET has its output.
+pub(super) async fn time_statement(session: &Session, kind: &str, code: &str) -> Result<f64> {
+    let start = Instant::now();
+    let path = format!("/statements/{}", session.post(kind, code).await?);
+    let mut statement = session.get(&path).await?;
+    while statement["output"].is_null() && start.elapsed() < START_WITHIN {
+        statement = session.get(&path).await?;
+    }
+    ensure!(
+        statement["output"]["status"] == "ok",
+        "a statement has failed: {statement}"
+    );
+    Ok(in_ms(start))
 }
 
 /// Runs a job repeatedly. Returns the times, and the jobs per second.

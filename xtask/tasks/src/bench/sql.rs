@@ -2,7 +2,7 @@
 //! plain Spark driver.
 
 use super::machine::Machine;
-use super::spark::{START_WITHIN, delete, end, in_ms, start};
+use super::spark::{START_WITHIN, delete, end, in_ms, start, time_statement};
 use super::stats::{Times, rounded};
 use crate::say;
 use crate::{BenchCommon, Verdict, python};
@@ -11,9 +11,10 @@ use clap::Args;
 use doyen_tests::api::Api;
 use doyen_tests::fixtures::create_spark_context;
 use doyen_tests::http::Call;
+use doyen_tests::livy::Session;
 use doyen_tests::procfs;
 use doyen_tests::services::spark::home;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Instant;
@@ -53,6 +54,8 @@ result has three columns, and each rate is the best of three.
 
 Fields of --json:
 `p50_ms`: `select 1`, from the request until its row is read.
+`livy_p50_ms`: the same as a statement of a Livy session on that context, which is polled without \
+a pause.
 `bare_p50_ms`: `collect` in a plain driver.
 `rows_per_second`: a result of `rows` rows, from the request until its last byte of Arrow.
 `bare_rows_per_second`: `toLocalIterator` in the plain driver's JVM.
@@ -82,8 +85,13 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let context = create_spark_context(&api, CONTEXT, &[], START_WITHIN);
     say::step("start Spark", context).await?;
     say::step("warm up", small(&api, options.rounds)).await?;
+    let attached = json!({"kind": "sql", "conf": {"doyen.context": CONTEXT}});
+    let session = Session::create(&api, &attached).await?;
+    say::step("warm up Livy", small_in(&session, options.rounds)).await?;
     let machine = Machine::before();
     let times = say::step("select 1", small(&api, options.rounds)).await?;
+    let livy = say::step("select 1 through Livy", small_in(&session, options.rounds)).await?;
+    session.delete().await?;
 
     let rows = options.rows;
     let large = format!("select id, id * 0.5D, string(id) from range(0, {rows}, 1, 8)");
@@ -109,6 +117,7 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     result.insert("rounds".to_owned(), options.rounds.into());
     result.insert("rows".to_owned(), rows.into());
     result.insert("p50_ms".to_owned(), times.json(50));
+    result.insert("livy_p50_ms".to_owned(), livy.json(50));
     result.insert("bare_p50_ms".to_owned(), rounded(bare_ms).into());
     result.insert("rows_per_second".to_owned(), rate(large_ms / 1_000.0));
     result.insert("bare_rows_per_second".to_owned(), rate(bare_seconds));
@@ -125,6 +134,14 @@ async fn small(api: &Api, rounds: u32) -> Result<Times> {
         let path = submit(api, "select 1").await?;
         api.get(path).await?.expect(&[200])?;
         times.add(in_ms(begun));
+    }
+    Ok(times)
+}
+
+async fn small_in(session: &Session, rounds: u32) -> Result<Times> {
+    let mut times = Times::default();
+    for _ in 0..rounds {
+        times.add(time_statement(session, "sql", "select 1").await?);
     }
     Ok(times)
 }

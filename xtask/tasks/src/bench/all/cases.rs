@@ -57,6 +57,15 @@ pub(super) const CASES: &[Case] = &[
         }],
     },
     Case {
+        command: "failover --fault kill --rounds 100 --store postgres --skip-disk",
+        failures: Some(FAILOVER),
+        rows: &[Row {
+            measurement: "failover after a kill, PostgreSQL",
+            result: KILL_GAP,
+            limit: "bare mechanism: p50 {limit_p50_ms} ms",
+        }],
+    },
+    Case {
         command: "failover --fault stop --rounds 10 --skip-disk",
         failures: Some(FAILOVER),
         rows: &[Row {
@@ -257,6 +266,11 @@ pub(super) const CASES: &[Case] = &[
                 limit: "`collect` in Spark alone: p50 {bare_p50_ms} ms",
             },
             Row {
+                measurement: "`select 1` in a Livy session",
+                result: "p50 {livy_p50_ms} ms",
+                limit: "through Doyen's route: p50 {p50_ms} ms",
+            },
+            Row {
                 measurement: "a result of 3 million rows",
                 result: "{rows_per_second:million} million rows/s; the server grows by \
                          {rss_growth_mib} MiB",
@@ -318,7 +332,21 @@ pub(super) const CASES: &[Case] = &[
                 result: "{shared_ms:s} s",
                 limit: "`spark-submit`: {bare_ms:s} s",
             },
+            Row {
+                measurement: "`doyen run --project` in a shared context",
+                result: "{project_ms:s} s; the first run {project_first_ms:s} s",
+                limit: "without a project: {shared_ms:s} s",
+            },
         ],
+    },
+    Case {
+        command: "backfill --runs 24",
+        failures: None,
+        rows: &[Row {
+            measurement: "24 runs at once",
+            result: "the first ends after {first_ms:s} s, the last after {last_ms:s} s",
+            limit: "one run alone: {alone_ms:s} s",
+        }],
     },
     Case {
         command: "restart --fault driver --rounds 1",

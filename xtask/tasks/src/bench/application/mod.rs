@@ -1,26 +1,22 @@
-//! `bench application`: a script from its command to its exit, under `spark-submit` and in the three
+//! `bench application`: a script from its command to its exit, under `spark-submit` and in the
 //! ways of `doyen run`.
+
+pub(crate) mod backfill;
+mod script;
 
 use super::machine::Machine;
 use super::spare::{wait_for_spare, without_pool};
-use super::spark::{delete, end, in_ms, start_with};
+use super::spark::{delete, end, start_with};
 use super::stats::{Times, rounded};
 use crate::say::Step;
 use crate::{BenchCommon, Verdict, python};
-use anyhow::{Result, bail, ensure};
+use anyhow::Result;
 use clap::Args;
-use doyen_tests::program::{build_doyen, root};
-use doyen_tests::running::tail;
-use doyen_tests::services::spark;
+use doyen_tests::program::build_doyen;
+use script::{CONTEXT, ScriptRunner, Way};
 use serde_json::Map;
-use std::path::{Path, PathBuf};
-use std::time::Instant;
-use tokio::process::Command;
 
-const SCRIPT: &str = "xtask/tasks/src/bench/application/script.py";
-const PRINTED: &str = "20 2450000\n";
 const POOL: &str = "spark.master = \"local[4]\"\ndoyen.spares.bench.applications = 1\n";
-const CONTEXT: &str = "bench";
 
 const HELP: &str = "\
 Method:
@@ -32,7 +28,9 @@ Fields of --json:
 `cold_ms`: under `doyen run`, in a new JVM.
 `warm_ms`: in a spare's JVM.
 `shared_ms`: in a context that has run it before.
-`cold_ratio`, `warm_ratio`, `shared_ratio`: against `bare_ms`.";
+`project_ms`: there, as a project that requires one local wheel.
+`project_first_ms`: the project's first run, which uploads it and installs the wheel.
+`cold_ratio`, `warm_ratio`, `shared_ratio`, `project_ratio`: against `bare_ms`.";
 
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = HELP)]
@@ -44,44 +42,23 @@ pub(crate) struct Options {
     rounds: u32,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
-    Bare,
-    Cold,
-    Warm,
-    Shared,
-}
-
-struct ScriptRunner<'a> {
-    doyen: PathBuf,
-    url: String,
-    python: &'a Path,
-    spark_home: PathBuf,
-    /// Where the script writes.
-    table: PathBuf,
-}
-
 /// # Errors
 /// PySpark is not there, or a run fails or goes another way than it should.
 pub(crate) async fn run(options: Options) -> Result<Verdict> {
     let python = python::spark_python()?;
     let (cluster, _) = start_with(&options.common, Some(&python), POOL).await?;
     let api = cluster.api(0);
-    let site = ScriptRunner {
-        doyen: build_doyen(options.common.profile.into())?,
-        url: api.client().url(""),
-        python: &python,
-        spark_home: spark::home(&python)?,
-        table: cluster.path().join("orders"),
-    };
+    let doyen = build_doyen(options.common.profile.into())?;
+    let site = ScriptRunner::new(doyen, api.client().url(""), &python)?;
     let step = Step::begin("start a spare and a shared context, and use the context once");
     wait_for_spare(&api).await?;
     api.create_context(CONTEXT, &[]).await?.expect(&[200])?;
     site.time(Way::Shared).await?;
+    let first_of_project = site.time(Way::Project).await?;
     step.done("");
     let machine = Machine::before();
-    let mut ways =
-        [Way::Bare, Way::Cold, Way::Shared, Way::Warm].map(|way| (way, Times::default()));
+    let mut ways = [Way::Bare, Way::Cold, Way::Shared, Way::Project, Way::Warm]
+        .map(|way| (way, Times::default()));
     let step = Step::begin(format!(
         "run the script {} times in each way",
         options.rounds
@@ -96,6 +73,10 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     step.done("");
     let bare = ways[0].1.percentile(50);
     let mut result = Map::new();
+    result.insert(
+        "project_first_ms".to_owned(),
+        rounded(first_of_project).into(),
+    );
     for (way, times) in &ways {
         let name = format!("{way:?}").to_lowercase();
         result.insert(format!("{name}_ms"), times.json(50));
@@ -108,53 +89,4 @@ pub(crate) async fn run(options: Options) -> Result<Verdict> {
     delete(&api, CONTEXT).await?;
     let cluster = without_pool(cluster).await?;
     end(cluster, machine, &options.common, result).await
-}
-
-impl ScriptRunner<'_> {
-    async fn time(&self, way: Way) -> Result<f64> {
-        let mut command = self.command(way);
-        command.arg(root().join(SCRIPT)).arg(&self.table);
-        let begun = Instant::now();
-        let output = command.output().await?;
-        let took = in_ms(begun);
-        let printed = String::from_utf8_lossy(&output.stdout);
-        let log = String::from_utf8_lossy(&output.stderr);
-        if !output.status.success() || printed != PRINTED {
-            let log = tail(&log, 30);
-            bail!("{way:?}: the script printed {printed:?}\n{log}");
-        }
-        let note = log
-            .lines()
-            .find(|line| line.starts_with("doyen: ") && line.contains("warm"));
-        ensure!(
-            note.is_some_and(|note| note.contains("started in a warm JVM")) == (way == Way::Warm),
-            "{way:?}: the run did not start in this way: {note:?}"
-        );
-        std::fs::remove_dir_all(&self.table)?;
-        Ok(took)
-    }
-
-    fn command(&self, way: Way) -> Command {
-        let options: &[&str] = match way {
-            Way::Bare => return self.spark_submit(),
-            // This is Spark's default, but a value that is set does not fit the pool.
-            Way::Cold => &["--driver-memory", "1g"],
-            Way::Warm => &[],
-            Way::Shared => &["--context", CONTEXT],
-        };
-        let mut command = Command::new(&self.doyen);
-        command.args(["run", "--url", &self.url]).args(options);
-        command
-    }
-
-    /// Without the UI, which Doyen's runs do not start either.
-    fn spark_submit(&self) -> Command {
-        let mut command = Command::new(self.spark_home.join("bin/spark-submit"));
-        command
-            .args(["--master", "local[4]", "--conf", "spark.ui.enabled=false"])
-            .env("SPARK_HOME", &self.spark_home)
-            .env("SPARK_LOCAL_IP", "127.0.0.1")
-            .env("PYSPARK_PYTHON", self.python);
-        command
-    }
 }
