@@ -9,6 +9,7 @@
 mod example;
 
 use doyen_cluster_stores::embedded::EmbeddedStore;
+use doyen_core::identity::Identity;
 use doyen_core::store::key::Key;
 use doyen_core::store::transaction::{Query, ReadOutcome};
 use doyen_runtime::store::MetaDataDao;
@@ -84,7 +85,8 @@ async fn wait_until_empty(folder: &Path, survivor: &str) -> Result<()> {
         let outcome = store.read(jobs.clone()).await;
         if let ReadOutcome::Snapshot(found) = &outcome {
             for (job, record) in found.records.iter() {
-                if record.value != "null" && !record.value.contains(survivor) {
+                let worker: Option<Identity> = serde_json::from_str(&record.value)?;
+                if worker.is_some_and(|worker| worker.to_string() != survivor) {
                     let first = *leases_of_dead.entry(job.clone()).or_insert(record.version);
                     assert_eq!(record.version, first, "{job:?} went to {}", record.value);
                 }
