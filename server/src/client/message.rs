@@ -138,6 +138,9 @@ impl Response {
         message.extend(cause.filter(|_| self.header(ERROR_CODE).is_none()));
         let remedy = match (code, status) {
             ("token-expired", _) => "; get a new one",
+            (_, 401) if message.starts_with("The supplied authentication is invalid") => {
+                "; check the password or the token, which may have been revoked"
+            }
             (_, 401) => "; log in with --token-file, or --user and --password-file",
             _ if self.is_misdirected() => &format!("; {CHECK_URL}"),
             (_, 404 | 405) if self.reason().is_none() => {
@@ -284,6 +287,23 @@ mod tests {
         };
         assert_eq!(response.message(), "job j is still running. Why");
         assert_eq!(response.code(), "wait-timeout");
+    }
+
+    #[test]
+    fn only_a_caller_without_credentials_is_told_to_log_in() {
+        for (body, remedy) in [
+            ("The resource requires authentication", "; log in with"),
+            ("The supplied authentication is invalid", "been revoked"),
+        ] {
+            let response = Response {
+                url: Url::parse("http://host").unwrap(),
+                status: StatusCode::UNAUTHORIZED,
+                headers: HeaderMap::new(),
+                body: body.into(),
+                is_repeat: false,
+            };
+            assert!(matches!(response.error(), Error::Denied(text) if text.contains(remedy)));
+        }
     }
 
     #[test]
