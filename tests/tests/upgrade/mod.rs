@@ -1,5 +1,6 @@
 //! A rolling upgrade from each release under load, and the way back, as the book describes them.
 
+mod defaults;
 mod features;
 mod history;
 mod operator;
@@ -96,8 +97,16 @@ impl RollingUpgrade {
     }
 }
 
+/// What the operator selects once all servers are upgraded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Defaults {
+    Kept,
+    New,
+}
+
 async fn upgrade_and_roll_back(
     release: Release,
+    defaults: Defaults,
     builder: Builder,
     program_of: fn(usize) -> String,
 ) {
@@ -107,112 +116,136 @@ async fn upgrade_and_roll_back(
     assert!(first_drivers.len() >= 2);
     operator::prepare(&site.cluster);
     site.roll(find_doyen()).await;
-    site.roll(&released).await;
+    match defaults {
+        Defaults::Kept => site.roll(&released).await,
+        Defaults::New => defaults::select_and_go_back(&mut site, &released).await,
+    }
     let last_drivers = drivers(&site.cluster);
     assert!(first_drivers.iter().all(|pid| last_drivers.contains(pid)));
     site.finish().await;
 }
 
-async fn with_the_embedded_store(release: Release) {
+async fn with_the_embedded_store(release: Release, defaults: Defaults) {
     let builder = Fixture::servers(SERVERS.len());
-    upgrade_and_roll_back(release, builder, |_| "bin/doyen".to_owned()).await;
+    upgrade_and_roll_back(release, defaults, builder, |_| "bin/doyen".to_owned()).await;
 }
 
-async fn with_zookeeper(release: Release) {
+async fn with_zookeeper(release: Release, defaults: Defaults) {
     let ensemble = start_zookeeper().await;
     let builder = Fixture::servers(SERVERS.len()).zookeeper(&ensemble.connection_string());
-    upgrade_and_roll_back(release, builder, |index| format!("bin-{index}/doyen")).await;
+    upgrade_and_roll_back(release, defaults, builder, |index| {
+        format!("bin-{index}/doyen")
+    })
+    .await;
 }
 
-async fn with_postgresql_and_relayed_drivers(release: Release) {
+async fn with_postgresql_and_relayed_drivers(release: Release, defaults: Defaults) {
     let store = Postgres::start().await.unwrap();
     let builder = Fixture::servers(SERVERS.len())
         .postgres(&store.url(store.port))
         .settings("doyen.driver-access = servers\n");
     let program_of = |index| format!("bin-{index}/doyen");
-    upgrade_and_roll_back(release, builder, program_of).await;
+    upgrade_and_roll_back(release, defaults, builder, program_of).await;
 }
 
 #[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_1_0_embedded() {
-    with_the_embedded_store(Release::V0_1_0).await;
+    with_the_embedded_store(Release::V0_1_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_1_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_1_0_zookeeper() {
-    with_zookeeper(Release::V0_1_0).await;
+    with_zookeeper(Release::V0_1_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_2_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_2_0_embedded() {
-    with_the_embedded_store(Release::V0_2_0).await;
+    with_the_embedded_store(Release::V0_2_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_2_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_2_0_zookeeper() {
-    with_zookeeper(Release::V0_2_0).await;
+    with_zookeeper(Release::V0_2_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_3_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_3_0_embedded() {
-    with_the_embedded_store(Release::V0_3_0).await;
+    with_the_embedded_store(Release::V0_3_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_3_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_3_0_zookeeper() {
-    with_zookeeper(Release::V0_3_0).await;
+    with_zookeeper(Release::V0_3_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release1b809747, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_1b809747_embedded() {
-    with_the_embedded_store(Release::Commit1b809747).await;
+    with_the_embedded_store(Release::Commit1b809747, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release1b809747, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_1b809747_zookeeper() {
-    with_zookeeper(Release::Commit1b809747).await;
+    with_zookeeper(Release::Commit1b809747, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_4_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_4_0_embedded() {
-    with_the_embedded_store(Release::V0_4_0).await;
+    with_the_embedded_store(Release::V0_4_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_4_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_4_0_zookeeper() {
-    with_zookeeper(Release::V0_4_0).await;
+    with_zookeeper(Release::V0_4_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_4_0, Spark, HaProxy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_4_0_relayed_postgresql() {
-    with_postgresql_and_relayed_drivers(Release::V0_4_0).await;
+    with_postgresql_and_relayed_drivers(Release::V0_4_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_5_0_embedded() {
-    with_the_embedded_store(Release::V0_5_0).await;
+    with_the_embedded_store(Release::V0_5_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_5_0_zookeeper() {
-    with_zookeeper(Release::V0_5_0).await;
+    with_zookeeper(Release::V0_5_0, Defaults::Kept).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_5_0_relayed_postgresql() {
-    with_postgresql_and_relayed_drivers(Release::V0_5_0).await;
+    with_postgresql_and_relayed_drivers(Release::V0_5_0, Defaults::Kept).await;
+}
+
+#[needs(Heavy, Release0_5_0, Spark, HaProxy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_5_0_embedded_with_new_defaults() {
+    with_the_embedded_store(Release::V0_5_0, Defaults::New).await;
+}
+
+#[needs(Heavy, Release0_5_0, Spark, HaProxy)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_5_0_zookeeper_with_new_defaults() {
+    with_zookeeper(Release::V0_5_0, Defaults::New).await;
+}
+
+#[needs(Heavy, Release0_5_0, Spark, HaProxy, Postgres)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_0_5_0_relayed_postgresql_with_new_defaults() {
+    with_postgresql_and_relayed_drivers(Release::V0_5_0, Defaults::New).await;
 }
