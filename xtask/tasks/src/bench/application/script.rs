@@ -39,7 +39,8 @@ pub(super) struct ScriptRunner<'a> {
 
 impl<'a> ScriptRunner<'a> {
     pub(super) fn new(doyen: PathBuf, url: String, python: &'a Path) -> Result<Self> {
-        let (sources, project) = (root().join(FOLDER), tempfile::tempdir()?);
+        let sources = root().join(FOLDER);
+        let project = tempfile::tempdir()?;
         let path = |name| project.path().join(name);
         let wheel = "orders-1-py3-none-any.whl";
         fs::copy(sources.join(SCRIPT), path(SCRIPT))?;
