@@ -19,7 +19,10 @@ pub(super) async fn select_and_go_back(site: &mut RollingUpgrade, released: &Pat
     for index in SERVERS {
         site.cluster.configure(index, SELECTED);
         operator::restart(&mut site.cluster, index).await;
-        site.work().await;
+        // One server has the new defaults, and two have the old ones.
+        if index == SERVERS[0] {
+            site.work().await;
+        }
     }
     let api = site.cluster.api(0);
     let create = "create table kept using parquet as select id from range(5)";

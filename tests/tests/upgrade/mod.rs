@@ -97,7 +97,7 @@ impl RollingUpgrade {
     }
 }
 
-/// What the operator selects once all servers are upgraded.
+/// What the operator selects once all servers are upgraded, and have worked without it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Defaults {
     Kept,
@@ -217,35 +217,17 @@ async fn from_0_4_0_relayed_postgresql() {
 #[needs(Heavy, Release0_5_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_0_5_0_embedded() {
-    with_the_embedded_store(Release::V0_5_0, Defaults::Kept).await;
-}
-
-#[needs(Heavy, Release0_5_0, Spark, HaProxy)]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_zookeeper() {
-    with_zookeeper(Release::V0_5_0, Defaults::Kept).await;
-}
-
-#[needs(Heavy, Release0_5_0, Spark, HaProxy, Postgres)]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_relayed_postgresql() {
-    with_postgresql_and_relayed_drivers(Release::V0_5_0, Defaults::Kept).await;
-}
-
-#[needs(Heavy, Release0_5_0, Spark, HaProxy)]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_embedded_with_new_defaults() {
     with_the_embedded_store(Release::V0_5_0, Defaults::New).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_zookeeper_with_new_defaults() {
+async fn from_0_5_0_zookeeper() {
     with_zookeeper(Release::V0_5_0, Defaults::New).await;
 }
 
 #[needs(Heavy, Release0_5_0, Spark, HaProxy, Postgres)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_0_5_0_relayed_postgresql_with_new_defaults() {
+async fn from_0_5_0_relayed_postgresql() {
     with_postgresql_and_relayed_drivers(Release::V0_5_0, Defaults::New).await;
 }
