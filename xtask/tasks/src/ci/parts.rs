@@ -57,6 +57,8 @@ pub(super) enum Part {
     HeavySpark,
     /// Heavy tests of the job APIs, Livy and SQL on Spark 3.5 in client mode
     HeavyJobs,
+    /// Heavy tests of Spark Connect and its clients, on Spark 3.5 and 4.1
+    Connect,
     /// Heavy tests of applications on Spark 3.5 in client mode
     Applications,
     /// Heavy tests in cluster mode on Spark standalone
@@ -160,6 +162,7 @@ impl Part {
             (true, true) if is_in("applications") => Self::Applications,
             (true, true) if is_in("jvm") || is_in("clients") => Self::HeavyJobs,
             (true, true) => Self::HeavySpark,
+            (true, false) if needs(Need::Connect) || needs(Need::Connect4) => Self::Connect,
             (true, false) if test.binary.starts_with("doyen-sim") => Self::HeavySim,
             (true, false) => Self::Heavy,
         }
@@ -188,6 +191,7 @@ impl Part {
             | Self::Streams
             | Self::HeavySpark
             | Self::HeavyJobs
+            | Self::Connect
             | Self::ClusterMode
             | Self::ClusterManagers
             | Self::Kerberos
@@ -324,6 +328,8 @@ mod tests {
             ("a", &[Heavy, Spark], "heavy-spark"),
             ("streams::a", &[Heavy, Spark], "streams"),
             ("jvm::a", &[Heavy, Spark], "heavy-jobs"),
+            ("a", &[Heavy, Need::Connect], "connect"),
+            ("a", &[Need::Connect4], "connect"),
             ("a::cluster_mode::b", &[Heavy, Spark], "cluster-mode"),
             ("cluster_managers::a", &[Heavy, Spark], "cluster-managers"),
             ("cluster_managers::a", &[Heavy, Need::Kerberos], "kerberos"),
