@@ -16,6 +16,9 @@ use std::time::Duration;
 /// The folder and the object whose content does not fit into the buffers of a connection.
 pub(super) const LARGE: &str = "large";
 pub(super) const LARGE_BYTES: usize = 5 << 20;
+/// A folder that no client adds to. A walk sends a message for each folder, so in one that grows with
+/// each cut, the cut would never reach the last message.
+const TREE: &str = "tree";
 const RECORD_BYTES: usize = 200 << 10;
 
 /// An error is the reason for another try.
@@ -95,6 +98,15 @@ impl Records {
         }
         Ok(())
     }
+
+    async fn store_tree(&self) -> Attempt {
+        for path in ["a/record", "b/c/record"] {
+            let key = Key::new(format!("{TREE}/{path}"));
+            self.commit(|new, _| new.create(key, self.value.as_str().into()))
+                .await?;
+        }
+        Ok(())
+    }
 }
 
 impl Client for Records {
@@ -110,6 +122,7 @@ impl Client for Records {
     async fn prepare(&self, operation: RecordOperation) -> Attempt {
         match operation {
             RecordOperation::ReadLarge => self.store_large().await,
+            RecordOperation::Subfolders => self.store_tree().await,
             _ => Ok(()),
         }
     }
@@ -135,7 +148,7 @@ impl Client for Records {
             }
             RecordOperation::Subfolders => {
                 let folders = self.folders.as_ref().unwrap();
-                let top = Key::new("c");
+                let top = Key::new(TREE);
                 let listed = folders.subfolders(&top).await;
                 let listed = listed.and(folders.all_below(&top).await);
                 folders.release().await;
