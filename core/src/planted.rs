@@ -623,6 +623,8 @@ mod catalogue {
         OutsiderDownsEarly "outsider-downs-early" ["outsiders_wait"],
         /// A gateway forgets a busy context's limit during a fault (A8).
         FaultLiftsLimit "fault-lifts-limit" ["goodput_recovery"],
+        /// A context that leaves a broken host starts beside its earlier executors (E14).
+        HostChangeKeepsExecutors "host-change-keeps-executors" ["no_double_run"],
     }
 
     thread_local! {

@@ -161,6 +161,14 @@ impl ContextRecord {
         Self::FAILED_HOSTS.get(self).unwrap_or_default()
     }
 
+    /// Whether another driver may have run for it: before a restart, before a move to another host
+    /// (E10), or as its lost spare (P6). That driver's executors, lock and objects may still exist.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn had_earlier_driver(&self) -> bool {
+        self.attempt() > 1 || !self.failed_hosts().is_empty() || self.has_lost_spare()
+    }
+
     pub(crate) fn add_failed_host(&mut self, host: FailedHost) {
         let mut hosts = self.failed_hosts();
         hosts.push(host);

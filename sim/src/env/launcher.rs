@@ -198,7 +198,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             ));
         }
         // A first driver that finds the lock held is a duplicate, which gains nothing by waiting.
-        if context.attempt() > 1 || !context.failed_hosts().is_empty() || context.has_lost_spare() {
+        if context.had_earlier_driver() {
             self.hosts[attempt].waits_for_lock_until = self.now.after(takes + LOCK_WITHIN);
         }
         attempt

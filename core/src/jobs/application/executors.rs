@@ -15,12 +15,12 @@
 //! # Rules
 //!
 //! **E14** Executors carry their attempt's tag (M1) from before Spark starts. On a standalone
-//! master and on YARN, the stored application id also finds them. Before a restart starts Spark,
-//! the executors of the context's lower intents are killed, and the start waits a limited time for
-//! their hosts' confirmation. The new driver does this in client mode. In cluster mode the
-//! launching server does it before it submits, since the executors may hold the cores that the
-//! driver needs. A late kill cannot hit a later attempt. If no attempt follows a lost driver, the
-//! servers that are asked to kill it (E10) kill its executors.
+//! master and on YARN, the stored application id also finds them. Before a restart or a move
+//! (E10) starts Spark, the executors of the context's lower intents are killed, and the start waits
+//! a limited time for their hosts' confirmation. The new driver does this in client mode. In
+//! cluster mode the launching server does it before it submits, since the executors may hold the
+//! cores that the driver needs. A late kill cannot hit a later attempt. If no attempt follows a
+//! lost driver, the servers that are asked to kill it (E10) kill its executors.
 
 use crate::identity::{ClusterId, Incarnation};
 use crate::jobs::application::Tag;
@@ -119,12 +119,13 @@ impl Earlier {
         }
     }
 
-    /// The attempts before the one with this tag; `None` for a context's first attempt.
+    /// The attempts before the one with this tag; `None` for a context's first driver.
     #[must_use]
     pub fn before(next: Tag, context: &ContextRecord) -> Option<Self> {
-        let restarts = context.restarts();
-        (restarts.total > 0 || context.has_lost_spare())
-            .then(|| Self::new(next, restarts.application_id))
+        planted!(HostChangeKeepsExecutors if !context.failed_hosts().is_empty() => return None);
+        context
+            .had_earlier_driver()
+            .then(|| Self::new(next, context.restarts().application_id))
     }
 
     /// All attempts of a context whose driver is killed; `None` if another attempt may follow,

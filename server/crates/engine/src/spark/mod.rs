@@ -450,9 +450,7 @@ async fn publish(base: &EngineBase, spark: &Installation, conf: &SparkConf, read
 async fn store_report(base: &EngineBase, report: Value) {
     let store = Arc::clone(&base.setup.results);
     let name = settings_object(&base.context.id);
-    let is_restart = base.context.attempt() > 1
-        || !base.context.failed_hosts().is_empty()
-        || base.context.has_lost_spare();
+    let is_restart = base.context.had_earlier_driver();
     let stored = tokio::spawn(async move {
         while let Err(error) = replace(&*store, &name, &report, is_restart).await {
             tracing::warn!(%error, "cannot store the context's Spark configuration yet");
