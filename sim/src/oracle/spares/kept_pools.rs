@@ -28,8 +28,9 @@ use std::time::Duration;
 const NAME: &str = "kept_pools";
 /// A new holder waits for 5 s.
 const STOPPED_WITHIN: Duration = Duration::from_secs(15);
-/// A slot gets no more spares than this within [`WINDOW`]. Each new holder may create one at once.
-const CREATIONS_MAX: usize = 5;
+/// A slot gets no more spares than this within [`WINDOW`], beside the first of each holder: a new
+/// holder starts without a back-off (P1).
+const CREATIONS_MAX: usize = 4;
 const WINDOW: Duration = Duration::from_secs(4);
 
 /// The oracle `kept_pools`.
@@ -37,7 +38,9 @@ const WINDOW: Duration = Duration::from_secs(4);
 pub(crate) struct KeptPools {
     /// The pools of each server that has any.
     pools: BTreeMap<Incarnation, Vec<Pool>>,
-    /// When the last spares of each name were created.
+    /// The epoch of the holder that created the last spare of each name.
+    creators: BTreeMap<String, Epoch>,
+    /// When the last spares of each name were created, except each holder's first.
     created: BTreeMap<String, Vec<Time>>,
     /// How many spares have refused in a row, by the holder's epoch and their name.
     refusals: BTreeMap<(Epoch, String), usize>,
@@ -75,7 +78,7 @@ impl Oracle for KeptPools {
                     let is_spare = step.now().is_some_and(ContextRecord::is_spare);
                     match (step.was(), step.now()) {
                         (None, Some(new)) if is_spare => {
-                            self.check_back_off(at, &new.name)?;
+                            self.check_back_off(at, &new.name, facts)?;
                             self.check_refusals(at, &new.name, facts)?;
                         }
                         // It has ended, or was handed out.
@@ -102,7 +105,12 @@ impl Oracle for KeptPools {
 }
 
 impl KeptPools {
-    fn check_back_off(&mut self, at: Time, name: &str) -> CheckResult {
+    fn check_back_off(&mut self, at: Time, name: &str, facts: &Facts) -> CheckResult {
+        if let Some(epoch) = facts.records.singleton.as_ref().map(|it| it.value.epoch)
+            && self.creators.insert(name.to_owned(), epoch) != Some(epoch)
+        {
+            return Ok(());
+        }
         let times = self.created.entry(name.to_owned()).or_default();
         times.retain(|time| at.since(*time) < WINDOW);
         times.push(at);
@@ -112,7 +120,7 @@ impl KeptPools {
             at,
             count <= CREATIONS_MAX,
             "loop",
-            "the spare {name} was created {count} times within {WINDOW:?}"
+            "the spare {name} was created again {count} times within {WINDOW:?}"
         );
         Ok(())
     }
