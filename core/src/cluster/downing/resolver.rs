@@ -9,6 +9,7 @@
 //! | [`Phase`] | on | next |
 //! |---|---|---|
 //! | `Connected` | a member is disconnected | `Unstable` |
+//! | `Connected` | the writer of an announcement that was read just after a pause stays silent | `Contested` |
 //! | `Unstable` | the side is unchanged for `stable-after` (20 s), and preferred | replace the roster |
 //! | `Unstable` | the same, but not preferred | `Announcing` |
 //! | `Unstable` | another server's announcement is read | `Contested` |
@@ -63,9 +64,13 @@
 //!   `stable-after`. If it is not preferred, it still announces itself and waits. Its side must be
 //!   steady: unchanged for 3/4 of `downing-delay` and for one and a half heartbeat intervals,
 //!   because the members of one change come or go one by one.
+//! - After a pause, members count as connected until their heartbeats are overdue (S5). An
+//!   announcement that a server reads in that time, and that leaves it out, holds until its writer is
+//!   heard again.
 
 use super::contest::{Contest, Rank, Side};
-use crate::cluster::reachability::detector::UNNOTICED;
+use crate::cluster::reachability::connectivity::Peers;
+use crate::cluster::reachability::detector::{Detector, UNNOTICED};
 use crate::cluster::state::State;
 use crate::identity::Identity;
 use crate::planted::planted;
@@ -87,6 +92,8 @@ pub(crate) struct Resolver {
     split_version: Option<Version>,
     /// No member is downed before this time, since reachability is not known yet.
     reachability_known: Time,
+    /// When an announcement without this server was read, if that was before `reachability_known`.
+    read_early: Option<Time>,
     /// When our connection to the store was last replaced, which others may need longer for.
     reconnected: Time,
 }
@@ -160,17 +167,41 @@ impl Resolver {
         self.follow_generation(state);
         let writer = split.value.writer.as_ref();
         if writer.is_some_and(|writer| *writer != state.me) {
-            let mut contest = self.contest().unwrap_or_else(|| Contest::new(state));
-            contest.on_announcement(state, roster, &self.side, &split.value.connected);
-            self.set_contest(contest);
+            let theirs = &split.value.connected;
+            let is_early = state.now < self.reachability_known && !theirs.contains(&state.me);
+            self.read_early = is_early.then_some(state.now);
+            self.on_announcement(state, roster, theirs);
         } else if let Some(mut contest) = self.contest() {
             contest.rival = None;
             self.set_contest(contest);
         }
     }
 
+    fn on_announcement(&mut self, state: &State, roster: &Roster, theirs: &BTreeSet<Identity>) {
+        let mut contest = self.contest().unwrap_or_else(|| Contest::new(state));
+        contest.on_announcement(state, roster, &self.side, theirs);
+        self.set_contest(contest);
+    }
+
+    /// Resumes the contest that ended because its rival still counted as connected after a pause.
+    fn recall_announcement(&mut self, state: &State, roster: &Roster, detector: &Detector) {
+        planted!(WakesForgettingAnnouncement => return);
+        let (Some(read), Some(split)) = (self.read_early, &state.records.split) else {
+            return;
+        };
+        let is_silent = |writer: &Identity| {
+            let heartbeat = detector.last_heartbeat(writer);
+            self.side.disconnected.contains(writer) && heartbeat.is_some_and(|(at, _)| at <= read)
+        };
+        let split = &split.value;
+        if split.generation == roster.generation && split.writer.as_ref().is_some_and(is_silent) {
+            self.on_announcement(state, roster, &split.connected);
+        }
+    }
+
     /// Heartbeats, roster or membership have changed. [`Self::step`] follows.
-    pub(super) fn set_side(&mut self, state: &State, roster: &Roster, side: &BTreeSet<Identity>) {
+    pub(super) fn set_side(&mut self, state: &State, roster: &Roster, peers: Peers<'_>) {
+        let side = peers.connectivity.connected();
         // Most heartbeats and gossip change no side.
         if (roster.generation, side) == (self.side.generation, &self.side.connected) {
             return;
@@ -188,6 +219,8 @@ impl Resolver {
             if let Some(mut contest) = self.contest() {
                 contest.others_max = None;
                 self.set_contest(contest);
+            } else {
+                self.recall_announcement(state, roster, peers.detector);
             }
         }
     }

@@ -112,8 +112,7 @@ impl RosterKeeper {
             return;
         }
         if update.changed {
-            let side = peers.connectivity.connected();
-            self.resolver.set_side(state, roster, side);
+            self.resolver.set_side(state, roster, peers);
             self.exiting = exiting(roster, peers.membership).next().is_some();
         }
         self.resolver.step(state);
