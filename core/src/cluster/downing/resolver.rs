@@ -139,6 +139,9 @@ impl Resolver {
         planted!(WakesDeciding => return);
         if late >= UNNOTICED {
             self.await_heartbeats(now, unreachable_after);
+        } else if now < self.reachability_known.after(late) {
+            // The detector's timeouts move by as much.
+            self.reachability_known = self.reachability_known.after(late);
         }
     }
 
@@ -190,8 +193,8 @@ impl Resolver {
             return;
         };
         let is_silent = |writer: &Identity| {
-            let heartbeat = detector.last_heartbeat(writer);
-            self.side.disconnected.contains(writer) && heartbeat.is_some_and(|(at, _)| at <= read)
+            let heard = detector.last_heard(writer);
+            self.side.disconnected.contains(writer) && heard.is_some_and(|at| at <= read)
         };
         let split = &split.value;
         if split.generation == roster.generation && split.writer.as_ref().is_some_and(is_silent) {

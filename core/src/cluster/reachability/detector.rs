@@ -25,6 +25,8 @@ struct Record {
     counted_from: Time,
     /// The last heartbeat, and when it came.
     last: Option<(Time, Beat)>,
+    /// When the last heartbeat came. Unlike `last`, it outlasts a proof of death.
+    heard: Option<Time>,
     /// The sequence number of the last heartbeat before it was proved dead.
     dead_after: Option<u64>,
     /// Whether it had been silent for `timeout` at the last check.
@@ -62,6 +64,7 @@ impl Detector {
             starts.remove(starts.partition_point(|start| *start < before));
             starts.insert(starts.partition_point(|start| *start < now), now);
             record.last = Some((now, heartbeat));
+            record.heard = Some(now);
             return true;
         }
         if self.records.len() >= FOLLOWED_MAX {
@@ -172,6 +175,11 @@ impl Detector {
         last.map(|(at, heartbeat)| (*at, heartbeat))
     }
 
+    /// When the last heartbeat of this incarnation came, also if it was proved dead since.
+    pub(crate) fn last_heard(&self, identity: &Identity) -> Option<Time> {
+        self.records.get(identity)?.heard
+    }
+
     /// For how long this incarnation has been silent, as counted; `None` when it is not monitored.
     #[must_use]
     pub fn silence(&self, now: Time, identity: &Identity) -> Option<Duration> {
@@ -262,6 +270,7 @@ impl Record {
     fn new(now: Time, heartbeat: Option<Beat>) -> Self {
         Self {
             counted_from: now,
+            heard: heartbeat.is_some().then_some(now),
             last: heartbeat.map(|heartbeat| (now, heartbeat)),
             dead_after: None,
             silent: false,
