@@ -247,7 +247,12 @@ impl Supervisor {
             return self.end_attempt(node, id, &records, state, Some(error));
         };
         context.state = next_state;
-        context.application_id = None;
+        if let Some(application_id) = context.application_id.take() {
+            // E14 finds executors by it.
+            let mut restarts = context.restarts();
+            restarts.application_id = Some(application_id);
+            context.set_restarts(&restarts);
+        }
         context.url = None;
         let text = format!("context {id} is launched again: {}", error.message);
         self.supersede(node, id, &records, Some(ClusterEvent::Warning { text }));

@@ -257,6 +257,8 @@ impl Supervisor {
             key: call.value.key.clone().filter(|_| *adhoc),
             ..spare.value.clone()
         };
+        // The hosts that the spare has left are not its owner's: E14 has ended what ran there.
+        record.clear_failed_hosts();
         record.set_hand_out(&HandOut {
             pool: pool.clone(),
             call: call.value.id.clone(),
