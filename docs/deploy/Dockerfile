@@ -6,7 +6,7 @@
 
 ARG BASE_IMAGE=debian:bookworm-slim
 # The version in rust-toolchain.toml, on the same Debian.
-ARG RUST_IMAGE=rust:1.95.0-bookworm
+ARG RUST_IMAGE=rust:1.100.1-bookworm
 
 # `--build-context build=FOLDER` replaces this stage with a tarball unpacked in FOLDER/package.
 FROM ${RUST_IMAGE} AS build

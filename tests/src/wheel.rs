@@ -83,7 +83,7 @@ mod tests {
         let wheel = build(folder.path(), "jobs", "1.0").unwrap();
         assert_eq!(&wheel[..4], b"PK\x03\x04");
         let mut archive = zip::ZipArchive::new(Cursor::new(wheel)).unwrap();
-        let mut names: Vec<String> = archive.file_names().map(str::to_owned).collect();
+        let mut names: Vec<_> = archive.file_names().map(Result::unwrap).collect();
         names.sort();
         let info = "jobs-1.0.dist-info";
         let expected = [

@@ -105,7 +105,7 @@ fn j2_async_acknowledged_when_queued() {
         world.submits(1, sync);
         world.change_job(1, |job| job.queued = true);
         let answer = Answer::JobAccepted(Box::new(world.live_job(1).unwrap()));
-        assert_eq!(world.answer_to(1), Some(&answer).filter(|_| !sync));
+        assert_eq!(world.answer_to(1), (!sync).then_some(&answer));
     }
 }
 

@@ -40,7 +40,6 @@ use std::path::Path;
 use std::process::ExitCode;
 
 /// Runs one job server until it is stopped. The file of `settings` must still be as it was.
-#[must_use]
 pub fn server(settings: Settings) -> ExitCode {
     match Configuration::complete(settings, Scope::Server) {
         Ok(configuration) => server_of(configuration),
@@ -55,7 +54,6 @@ pub(crate) fn server_of(configuration: Configuration) -> ExitCode {
 
 /// Runs the driver of one context until the context ends. The file of `settings` must still be as
 /// it was.
-#[must_use]
 pub fn driver(settings: Settings, args: DriverArgs) -> ExitCode {
     match Configuration::complete(settings, Scope::Stores) {
         Ok(configuration) => driver_of(configuration, args, None, None),
@@ -77,7 +75,6 @@ pub(crate) fn driver_of(
 }
 
 /// Watches over an engine process.
-#[must_use]
 #[expect(
     clippy::needless_pass_by_value,
     reason = "every verb takes its arguments"
@@ -106,7 +103,6 @@ pub(crate) fn stand_in(socket: &Path, address_file: &Path) -> ExitCode {
 }
 
 /// Runs the embedded store of a data folder.
-#[must_use]
 #[expect(
     clippy::needless_pass_by_value,
     reason = "every verb takes its arguments"

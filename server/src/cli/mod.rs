@@ -33,7 +33,6 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 /// Reads the command line and does what it says. Wrong usage exits with 2.
-#[must_use]
 pub fn main() -> ExitCode {
     doyen_support::own_program::remember();
     let cli = parse();

@@ -154,7 +154,6 @@ impl Exit {
 type Outcome = Result<Exit>;
 
 /// Runs the program with the arguments of the process.
-#[must_use]
 pub fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,

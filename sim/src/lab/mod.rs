@@ -18,7 +18,7 @@ use comfy_table::{Table, presets};
 /// A table in Markdown, which reads well in a terminal and can be pasted into a page.
 fn table(header: Vec<String>, rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN);
+    table.load_style(presets::ASCII_MARKDOWN);
     table.set_header(header).add_rows(rows);
     table.to_string()
 }

@@ -41,11 +41,10 @@ impl Hash64 {
 
     /// Hashes the bytes and their length.
     pub fn bytes(&mut self, bytes: &[u8]) {
-        let mut chunks = bytes.chunks_exact(16);
-        for chunk in &mut chunks {
-            self.both(chunk.try_into().map_or(0, u128::from_le_bytes));
+        let (chunks, rest) = bytes.as_chunks();
+        for chunk in chunks {
+            self.both(u128::from_le_bytes(*chunk));
         }
-        let rest = chunks.remainder();
         if !rest.is_empty() {
             let (first, second) = rest.split_at(rest.len().min(8));
             self.pair(short(first), short(second));

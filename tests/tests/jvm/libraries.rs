@@ -48,7 +48,7 @@ fn entries(jar: &Path) -> Classes {
         let mut entry = archive.by_index(index).ok()?;
         let mut content = Vec::new();
         entry.read_to_end(&mut content).unwrap();
-        Some((entry.name().to_owned(), content))
+        Some((entry.name().unwrap().into_owned(), content))
     };
     (0..).map_while(entry).collect()
 }

@@ -40,7 +40,7 @@ fn compiled_jobs_find_every_member() {
             "{}",
             lines[0]
         );
-        let found: BTreeSet<String> = lines[1..].chunks_exact(2).map(member).collect();
+        let found: BTreeSet<String> = lines[1..].as_chunks::<2>().0.iter().map(member).collect();
         let missing: Vec<_> = expected.difference(&found).collect();
         assert!(
             missing.is_empty(),

@@ -638,7 +638,7 @@ impl JobRequest {
         match &self.stage {
             Stage::ResolvingContext | Stage::Creating => {
                 let name = layout.context_name(&self.job.context_name);
-                let name = Some(name).filter(|_| self.creation.is_none());
+                let name = self.creation.is_none().then_some(name);
                 watch(name.into_iter().chain(key))
             }
             Stage::ReadingContext(context) => {

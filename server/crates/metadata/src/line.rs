@@ -494,7 +494,7 @@ mod tests {
             let left = |left: u32| left.checked_sub(1);
             let hangs = &self.far.hangs;
             if hangs
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, left)
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, left)
                 .is_ok()
             {
                 pending::<()>().await;

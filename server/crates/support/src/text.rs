@@ -19,7 +19,6 @@ pub fn error(text: &str) {
 }
 
 /// Prints an error to standard error, and returns the exit code.
-#[must_use]
 pub fn fail(code: u8, message: &dyn Display) -> ExitCode {
     error(&format!("doyen: {message}"));
     ExitCode::from(code)
@@ -56,7 +55,7 @@ pub fn cut(text: &str, characters: usize) -> String {
 pub fn table(headings: &[&str], width: u16) -> Table {
     let mut table = Table::new();
     table
-        .load_preset(presets::NOTHING)
+        .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_width(width)
         .set_header(headings);

@@ -28,7 +28,7 @@ pub(super) fn check(settings: &Settings) -> Vec<Finding> {
     let data = &settings.data_dir;
     let cache = &settings.cache_dir;
     let mut findings = vec![data_dir(data), cache_dir(cache)];
-    let binaries = Some(&settings.binaries_dir).filter(|_| settings.binaries == BinaryKind::Files);
+    let binaries = (settings.binaries == BinaryKind::Files).then_some(&settings.binaries_dir);
     let mut disks = BTreeSet::new();
     for folder in [data, cache].into_iter().chain(binaries) {
         let folder = nearest_existing(folder);

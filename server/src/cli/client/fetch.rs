@@ -171,7 +171,7 @@ impl Destination {
         let new = staging.path().join("new");
         for index in 0..archive.len() {
             let mut entry = archive.by_index(index)?;
-            let name = PathBuf::from(entry.name());
+            let name = PathBuf::from(&*entry.name()?);
             let is_plain = name
                 .components()
                 .all(|it| matches!(it, Component::Normal(_)));
@@ -181,7 +181,7 @@ impl Destination {
                 name.display()
             );
             let target = new.join(&name);
-            if entry.name().ends_with('/') {
+            if entry.name()?.ends_with('/') {
                 fs::create_dir_all(target)?;
                 continue;
             }

@@ -170,7 +170,7 @@ struct StopSignals(Vec<Signal>);
 
 impl StopSignals {
     fn listen() -> Result<Self, Failure> {
-        let hangup = Some(SignalKind::hangup()).filter(|_| !is_under_nohup());
+        let hangup = (!is_under_nohup()).then(SignalKind::hangup);
         let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
         let signals = kinds.into_iter().chain(hangup).map(signal);
         let signals = signals.collect::<Result<_, _>>().map(Self);

@@ -86,7 +86,7 @@ impl ResultStore for Store {
     async fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
         let refused = self
             .refusals
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
         if refused.is_ok() {
             return Err(io::Error::other("the store is away"));
         }

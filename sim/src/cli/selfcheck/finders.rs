@@ -91,7 +91,7 @@ fn found_alone(all: &Finders) -> BTreeMap<&str, Vec<&str>> {
 
 fn table(all: &Finders, only: &BTreeMap<&str, Vec<&str>>) -> Table {
     let mut table = Table::new();
-    table.load_preset(comfy_table::presets::ASCII_MARKDOWN);
+    table.load_style(comfy_table::presets::ASCII_MARKDOWN);
     table.set_header(["check", "finds", "only it finds"]);
     for (check, bugs) in only {
         let finds = all.values().filter(|checks| checks.contains(*check));

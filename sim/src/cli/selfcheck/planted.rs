@@ -113,7 +113,7 @@ pub(super) fn chosen(options: &Options) -> Result<Vec<Bug>> {
 /// The result for each bug. An unexpected oracle is marked "other".
 fn table(rows: &[(Bug, Option<Finding>)]) -> Table {
     let mut table = Table::new();
-    table.load_preset(comfy_table::presets::ASCII_MARKDOWN);
+    table.load_style(comfy_table::presets::ASCII_MARKDOWN);
     table.set_header([
         "bug",
         "found by",

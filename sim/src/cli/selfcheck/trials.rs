@@ -102,7 +102,7 @@ fn cell(result: &Measurement) -> String {
 
 fn table(results: BTreeMap<Bug, Vec<Measurement>>) -> Table {
     let mut table = Table::new();
-    table.load_preset(comfy_table::presets::ASCII_MARKDOWN);
+    table.load_style(comfy_table::presets::ASCII_MARKDOWN);
     table.set_header(["bug", "found", "mean schedules", "ms a schedule", "trials"]);
     for (bug, mut trials) in results {
         trials.sort_by_key(|trial| (trial.schedules, !trial.found));

@@ -153,7 +153,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
                 let posts = matches!(action, Action::Post(_));
                 account = self.schedule.account(&known.owner).filter(|_| posts);
                 // A server may or may not have read the object before.
-                let known = Some(known).filter(|_| self.nodes[node].random.client.below(2) == 0);
+                let known = (self.nodes[node].random.client.below(2) == 0).then_some(known);
                 (
                     Operation::on(writer, object, known, action, timeout),
                     Some(object),

@@ -106,7 +106,9 @@ impl FullStartTimeout {
         if !starts {
             return Ok(());
         }
-        let init = Some(percent(facts.times.context_init, 95)).filter(|_| facts.true_times());
+        let init = facts
+            .true_times()
+            .then(|| percent(facts.times.context_init, 95));
         let timeout = owner.at.after(init.unwrap_or_default());
         let graces = self.graces.get(&node).into_iter().flatten();
         let parts = graces.map(|(began, part)| part.saturating_sub(timeout.since(*began)));

@@ -30,7 +30,8 @@ pub(super) fn add(schedule: &mut Schedule, stream: &mut Stream) {
         memory_mib: Some(MEMORY_MIB),
     };
     for server in &mut schedule.servers {
-        let own = Some(capacity(stream)).filter(|_| stream.percent(70));
+        let drawn = capacity(stream);
+        let own = stream.percent(70).then_some(drawn);
         server.set_options(|options| options.capacity = own);
     }
     let site = DriverDemand {

@@ -104,7 +104,7 @@ impl Digest for ClusterView {
             self.takes_calls,
             self.others_have_store,
         ];
-        hash.pair(bits(&flags), self.store_age_ms.map_or(u64::MAX, |age| age));
+        hash.pair(bits(&flags), self.store_age_ms.unwrap_or(u64::MAX));
         self.not_ready.as_deref().digest(hash);
         hash.word(self.members.len() as u64);
         for member in &self.members {

@@ -105,7 +105,7 @@ impl Results {
     /// Every part with its result.
     pub(super) fn table(&self) -> String {
         let mut table = Table::new();
-        table.load_preset(presets::NOTHING);
+        table.load_style(presets::NOTHING);
         table.set_header(["part", "result", "minutes", "tests", "skipped", "note"]);
         let count = |count: usize| match count {
             0 => "-".to_owned(),

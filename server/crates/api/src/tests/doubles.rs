@@ -56,7 +56,7 @@ impl TestStore {
 
 fn take_one(count: &AtomicU32) -> bool {
     count
-        .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
+        .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
         .is_ok()
 }
 

@@ -70,7 +70,6 @@ use tokio_util::codec::{FramedRead, LinesCodec};
 const REPORTS_MAX: usize = 64;
 
 /// Runs `doyen keeper`. Exits with 0 when all its descendants are gone.
-#[must_use]
 pub fn run() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -51,7 +51,6 @@ pub enum Ended {
 ///
 /// Exits with 0 after a graceful stop, also if another process serves the directory, and with 1
 /// after a failure.
-#[must_use]
 pub fn run_store(data_dir: &Path, idle_exit: Duration) -> ExitCode {
     // This fails for the leader of a process group, such as a shell's job, which then stays in its
     // session.

@@ -54,7 +54,7 @@ mod tests {
             let mut part = ZipArchive::new(Cursor::new(part)).unwrap();
             for index in 0..part.len() {
                 let entry = part.by_index(index).unwrap();
-                let name = entry.name().to_owned();
+                let name = entry.name().unwrap().into_owned();
                 assert_eq!(read_to_string(entry).unwrap(), name.repeat(6000));
                 found.push(name);
             }

@@ -211,7 +211,7 @@ fn list(
                     let name = name.to_str().with_context(|| {
                         format!("the name {} is not UTF-8: choose another", name.display())
                     })?;
-                    let found = entry.metadata()?;
+                    let found = entry.path().metadata()?;
                     bytes += if found.is_file() { found.len() } else { 0 };
                     entries.push((name.to_owned(), entry.path().to_owned(), found));
                 }

@@ -282,7 +282,7 @@ impl Database {
         // After a failed sync the commit may still be in the file (W4). An incomplete write, as
         // under an exhausted quota, is not.
         let is_cut =
-            |e: &rusqlite::ffi::Error| e.extended_code == rusqlite::ffi::SQLITE_IOERR_WRITE;
+            |e: &rusqlite::ffi::Error| e.extended_code.get() == rusqlite::ffi::SQLITE_IOERR_WRITE;
         let unsure = at == Stage::Commit
             && !e.sqlite_error().is_some_and(is_cut)
             && !matches!(
