@@ -13,7 +13,8 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  # The README's commands, as an ordinary user with a newer Java and Python.
+  # The README's commands, as an ordinary user with the newest Java and Python. `check` fetches
+  # the older ones of Spark 3.5.
   readme:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -22,10 +23,11 @@ jobs:
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
-          java-version: "21"
+          java-version: "25"
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version: "3.15"
+      - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install
       - run: cargo fetch --locked
       - run: cargo xtask demo

@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use xtask::demo::{Engine, Options};
+use xtask::venv::spark_of_demo;
 
 /// How long the long job lasts: it must outlive the failover and the killed server's return.
 const LONG_JOB_SECONDS: u64 = 20;
@@ -98,8 +99,9 @@ async fn run(options: Options) -> Result<Verdict> {
 async fn set_up(options: &Options) -> Result<(Cluster, Work)> {
     let program = doyen()?;
     let python = (options.engine == Engine::Spark)
-        .then(python::spark_python)
-        .transpose()?;
+        .then(|| python::install(&spark_of_demo().0))
+        .transpose()?
+        .map(|programs| programs.join("python"));
     let mut cluster = ClusterOptions::new(&program, 3);
     cluster.extra = format!("doyen.defaults = \"0.6\"\n{}", jvm::SHORT_RUN);
     let mut jar = Vec::new();

@@ -10,7 +10,7 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::Path;
 use xtask::demo::Engine;
-use xtask::venv::PYSPARK;
+use xtask::venv::spark_of_demo;
 
 /// The README runs the same script. The paths are from the root of the repository.
 const EXAMPLE: &str = "\
@@ -31,7 +31,7 @@ pub(super) fn use_the_program(doyen: &Path, engine: Engine) -> Result<()> {
         symlink(jvm::folder(), data.join("jvm"))?;
     }
     let programs = quoted(doyen.parent().unwrap_or(doyen));
-    let python = quoted(&PYSPARK.programs());
+    let python = quoted(&spark_of_demo().0.programs());
     fs::write(
         folder.join("env"),
         format!("export PATH={programs}:{python}:\"$PATH\"\n"),

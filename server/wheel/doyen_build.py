@@ -5,7 +5,7 @@ installed as ``PREFIX/share/doyen/jvm``, where ``PREFIX/bin/doyen`` looks for it
 
 maturin takes further arguments from ``MATURIN_PEP517_ARGS``, such as ``--profile release``. The
 setting ``notices`` names a file with the licences of the program's crates, for a wheel that is
-passed on.
+passed on. ``other-spark`` names the folder of a second Spark to compile the JVM part for.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ __all__ = [
 
 def get_requires_for_build_wheel(config_settings: Mapping[str, Any] | None = None) -> list[str]:
     require_host()
-    return [*maturin.get_requires_for_build_wheel(config_settings), pyspark_requirement()]
+    return [*maturin.get_requires_for_build_wheel(config_settings), *pyspark_requirements()]
 
 
 def build_wheel(
@@ -48,14 +48,15 @@ def build_wheel(
     metadata_directory: str | None = None,
 ) -> str:
     require_host()
-    spark = spark_home()
+    other = (config_settings or {}).get("other-spark")
+    sparks = [spark_home(), *([Path(other)] if other else [])]
     with tempfile.TemporaryDirectory() as folder:
         scratch = Path(folder)
         name: str = maturin.build_wheel(folder, config_settings, metadata_directory)
         run(sys.executable, "-m", "wheel", "unpack", "--dest", scratch / "tree", scratch / name)
         (tree,) = (scratch / "tree").iterdir()
         data = tree / f"{tree.name}.data"
-        add_jvm_part(data / "scripts/doyen", spark, data / "data/share/doyen/jvm")
+        add_jvm_part(data / "scripts/doyen", sparks, data / "data/share/doyen/jvm")
         notices = (config_settings or {}).get("notices")
         if notices:
             shutil.copyfile(notices, tree / f"{tree.name}.dist-info/THIRD-PARTY-NOTICES")
@@ -80,29 +81,31 @@ def require_host() -> None:
         )
 
 
-def pyspark_requirement() -> str:
+def pyspark_requirements() -> list[str]:
+    """The extra's lines for PySpark, without its own extras. Their markers select one."""
     project = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))["project"]
     extra: list[str] = project["optional-dependencies"]["spark"]
-    return next(line for line in extra if line.startswith("pyspark=="))
+    return [line.replace("[connect]", "") for line in extra if line.startswith("pyspark")]
 
 
 def spark_home() -> Path:
     """The folder of the extra's PySpark. Without build isolation, it may be missing or another."""
-    requirement = pyspark_requirement()
-    version = requirement.partition("==")[2]
+    pins = [line.partition(";")[0] for line in pyspark_requirements()]
+    jars = [f"jars/spark-core_*-{pin.partition('==')[2]}.jar" for pin in pins]
     found = importlib.util.find_spec("pyspark")
     home = Path(found.origin).parent if found and found.origin else None
-    if home is None or not any(home.glob(f"jars/spark-core_*-{version}.jar")):
-        sys.exit(f"Building Doyen's wheel needs `{sys.executable} -m pip install {requirement}`.")
+    if home is None or not any(any(home.glob(jar)) for jar in jars):
+        sys.exit(f"Building Doyen's wheel needs {' or '.join(pins)} in {sys.executable}.")
     return home
 
 
-def add_jvm_part(doyen: Path, spark: Path, folder: Path) -> None:
+def add_jvm_part(doyen: Path, sparks: list[Path], folder: Path) -> None:
     # A host may have a Spark for another Scala, and no network.
     run(doyen, "jvm", "install", "--dir", folder, "--libraries-only")
     # An archive fits only this host's files of Spark and Java.
     no_archive = "--set=spark.context-settings.doyen.class-data-sharing=off"
-    run(doyen, "jvm", "install", "--dir", folder, "--connect", "--spark-home", spark, no_archive)
+    for home in sparks:
+        run(doyen, "jvm", "install", "--dir", folder, "--connect", "--spark-home", home, no_archive)
     for file in folder.iterdir():
         if file.suffix != ".jar":
             file.unlink()

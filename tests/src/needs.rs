@@ -194,7 +194,7 @@ impl Need {
             Self::Java => holds(java().is_some(), NO_JAVA),
             Self::Jdk => has_javac().map_err(remedy("apt-get install openjdk-17-jdk-headless")),
             Self::Java17 => holds(
-                xtask::machine::require_java()? <= 17,
+                xtask::java::require(&xtask::java::FOR_SPARK_3)? <= 17,
                 "Spark 3.5's Arrow fails on this Java; remedy: set JAVA_HOME to a Java 17",
             ),
             Self::Java21 => conda::program(conda::JAVA_21, "java", say).map(drop),
@@ -252,7 +252,7 @@ impl Need {
         match self {
             Self::Newest3_5 => Some("openjdk=17"),
             Self::Newest4_1 => Some(conda::JAVA_21),
-            Self::Newest4_3 => Some("openjdk=25"),
+            Self::Newest4_3 => Some(conda::JAVA_25),
             _ => None,
         }
     }

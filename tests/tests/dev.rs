@@ -133,6 +133,7 @@ fn readme(verb: &str, user: &User) -> (Vec<String>, String) {
     (
         command.split(' ').skip(2).map(str::to_owned).collect(),
         output
+            .replace("Spark 4.3.0", "Spark 3.5.6")
             .replace(
                 "/home/ann/doyen-venv/bin/doyen",
                 find_doyen().to_str().unwrap(),

@@ -73,7 +73,7 @@ async fn pyspark_is_missing() {
     assert!(venv.status().unwrap().success(), "python3 -m venv");
     let python = folder.path().join("bin/python");
     let cluster = server(&python, &[]).await;
-    let install = format!("`{} -m pip install pyspark==", python.display());
+    let install = format!("`{} -m pip install pyspark`", python.display());
     let parts = ["PySpark is not there", &install, "python.executable"];
     spark_is_refused_and_process_works(cluster, &parts).await;
 }
@@ -83,7 +83,7 @@ async fn python_is_missing() {
     let cluster = server(Path::new("/no/such/python"), &[]).await;
     let parts = [
         "/no/such/python",
-        "Install Python 3.8 or later with `pip install pyspark==",
+        "Install Python 3.8 or later with `pip install pyspark`",
         "python.executable",
     ];
     spark_is_refused_and_process_works(cluster, &parts).await;

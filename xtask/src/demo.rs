@@ -15,6 +15,8 @@ Options:
       --json             End with one JSON object on one line
   -h, --help             Print this text
 
+It runs Spark 4.3, or 3.5 if this machine's own Java and a Python in PATH are old enough for that.
+
 Fields of --json: ok, seconds, failover_ms, longest_call_ms, calls, failed_calls, driver_survived,
 and leftovers, the number of processes that remained.
 ";

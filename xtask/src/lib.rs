@@ -3,7 +3,9 @@
 //! The tasks themselves are the programs `doyen-demo` in `demo` and `doyen-tasks` in `xtask/tasks`.
 
 pub mod build;
+pub mod conda;
 pub mod demo;
+pub mod java;
 pub mod machine;
 pub mod venv;
 

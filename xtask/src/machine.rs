@@ -2,11 +2,7 @@
 
 use std::io::{Error, Result};
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
-
-/// With later versions Hadoop 3.3, and so Spark 3.5, does not start.
-const SPARK_JAVA: RangeInclusive<u32> = 11..=22;
 
 /// # Errors
 /// This is not Linux, or there is no C compiler for SQLite and the TLS library.
@@ -23,38 +19,6 @@ pub fn require_build_tools() -> Result<()> {
     found
         .map(drop)
         .map_err(|error| Error::other(format!("{error}; {remedy}")))
-}
-
-/// The Java that servers and Spark are started with: that of `JAVA_HOME`, else the one in `PATH`.
-#[must_use]
-pub fn java_program() -> PathBuf {
-    let home = std::env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
-    home.map_or_else(
-        || PathBuf::from("java"),
-        |home| PathBuf::from(home).join("bin/java"),
-    )
-}
-
-/// The major version of [`java_program`].
-///
-/// # Errors
-/// Java is missing, or Spark does not run on its version.
-pub fn require_java() -> Result<u32> {
-    let java = java_program();
-    let problem = match printed_by(Command::new(&java).arg("-version")) {
-        Err(error) => error.to_string(),
-        Ok(text) => match java_version(&text) {
-            Some(version) if SPARK_JAVA.contains(&version) => return Ok(version),
-            Some(version) => format!("{} is Java {version}", java.display()),
-            None => format!("{} -version says: {text}", java.display()),
-        },
-    };
-    let (min, max) = SPARK_JAVA.into_inner();
-    Err(Error::other(format!(
-        "{problem}. Spark needs Java {min} to {max}: install one (Debian: `apt install \
-         openjdk-17-jre-headless`, or 21) or set JAVA_HOME; without Java: `demo --engine process`, \
-         `check --without-spark`, `ci --without-spark`"
-    )))
 }
 
 /// # Errors
@@ -90,7 +54,7 @@ pub fn find_python(minors: &RangeInclusive<u32>) -> Result<String> {
 }
 
 /// The standard output, then the standard error, of a command that succeeds.
-fn printed_by(command: &mut Command) -> Result<String> {
+pub(crate) fn printed_by(command: &mut Command) -> Result<String> {
     let name = command.get_program().display().to_string();
     let output = command.stdin(Stdio::null()).output();
     let output = output.map_err(|error| Error::other(format!("cannot run {name}: {error}")))?;
@@ -101,38 +65,4 @@ fn printed_by(command: &mut Command) -> Result<String> {
     }
     let last = text.lines().next_back().unwrap_or_default();
     Err(Error::other(format!("{name} fails: {last}")))
-}
-
-/// The major version in the output of `java -version`: 8 for `"1.8.0_392"`, 17 for `"17.0.15"`.
-fn java_version(text: &str) -> Option<u32> {
-    let (_, quoted) = text.split_once("version \"")?;
-    let mut numbers = quoted
-        .split(['.', '-', '_', '+', '"'])
-        .map_while(|part| part.parse().ok());
-    match numbers.next()? {
-        1 => numbers.next(),
-        major => Some(major),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_and_new_java_versions() {
-        for (text, version) in [
-            (
-                "openjdk version \"17.0.15\" 2025-04-15\nOpenJDK Runtime",
-                Some(17),
-            ),
-            ("java version \"1.8.0_392\"", Some(8)),
-            ("openjdk version \"21\" 2023-09-19", Some(21)),
-            ("openjdk version \"22-ea\" 2024", Some(22)),
-            ("Picked up -Da=\"b\"\njava version \"17\"", Some(17)),
-            ("no java here", None),
-        ] {
-            assert_eq!(java_version(text), version, "{text}");
-        }
-    }
 }

@@ -1,17 +1,23 @@
 //! `cargo xtask`: checks the prerequisites of a task, builds it with visible progress, and runs it.
 
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io::{Error, Result, Write};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::thread;
 use xtask::demo::{self, Engine};
-use xtask::venv::PYSPARK;
-use xtask::{build, machine};
+use xtask::venv::{self, Environment, PYSPARK};
+use xtask::{build, java, machine};
 
 const DEMO: &str = "doyen-demo";
 const TASKS: &str = "doyen-tasks";
 const INVALID_USAGE: u8 = 2;
+/// The tasks that may run Spark 3.5.
+const WITH_SPARK_3: [&str; 8] = [
+    "bench", "chaos", "check", "ci", "package", "services", "soak", "test",
+];
 
 /// What a command line asks for.
 struct Task<'a> {
@@ -21,6 +27,8 @@ struct Task<'a> {
     engine: Option<Engine>,
     /// It builds the workspace with Clippy, so its program is built that way too.
     is_linted: bool,
+    /// It gets a Java for Spark 3.5 if the machine's own is none.
+    may_run_spark_3: bool,
 }
 
 fn main() -> ExitCode {
@@ -41,6 +49,7 @@ fn main() -> ExitCode {
                 arguments: &arguments[1..],
                 engine: Some(options.engine),
                 is_linted: false,
+                may_run_spark_3: false,
             },
         },
         [command, ..] if xtask::commands().any(|known| known == *command) => Task {
@@ -52,25 +61,45 @@ fn main() -> ExitCode {
                 _ => None,
             },
             is_linted: matches!(*command, "ci" | "api"),
+            may_run_spark_3: WITH_SPARK_3.contains(command)
+                && !words
+                    .iter()
+                    .any(|word| matches!(*word, "--without-spark" | "--help" | "-h")),
         },
         [unknown, ..] => return usage(&format!("no command `{unknown}`"), xtask::HELP),
     };
-    let error = match task.check_machine().and_then(|()| task.build()) {
-        Ok(()) => task.exec(),
-        Err(error) => error,
-    };
+    let Err(error) = task.run();
     eprintln!("error: {error}");
     ExitCode::FAILURE
 }
 
 impl Task<'_> {
+    fn run(&self) -> Result<Infallible> {
+        let java_home = match self.may_run_spark_3 {
+            true => java::other_home_for_spark_3(&mut |text| eprintln!("… {text}")),
+            false => Ok(None),
+        };
+        let other_java = java_home.as_ref().ok().cloned().flatten();
+        let (spark, java) = match self.engine {
+            Some(Engine::Spark) if self.program == DEMO => {
+                let (spark, javas) = venv::spark_of_demo();
+                (Some(spark), java::require(&javas).map(drop))
+            }
+            Some(Engine::Spark) => (Some(PYSPARK), java_home.map(drop)),
+            // The task finds out whether it needs Java.
+            Some(Engine::Process) | None => (None, Ok(())),
+        };
+        self.check_machine(spark.as_ref(), java)?;
+        self.build(spark)?;
+        Err(self.exec(other_java.as_deref()))
+    }
+
     /// Reports all that is missing at once.
-    fn check_machine(&self) -> Result<()> {
+    fn check_machine(&self, spark: Option<&Environment>, java: Result<()>) -> Result<()> {
         let mut checks = vec![machine::require_build_tools()];
         checks.extend(self.engine.map(|_| machine::require_python()));
-        if self.engine == Some(Engine::Spark) {
-            checks.extend([PYSPARK.require_python(), machine::require_java().map(drop)]);
-        }
+        checks.extend(spark.map(Environment::require_python));
+        checks.push(java);
         let errors = checks.into_iter().filter_map(Result::err);
         let problems: Vec<String> = errors.map(|error| error.to_string()).collect();
         match problems.is_empty() {
@@ -80,7 +109,7 @@ impl Task<'_> {
     }
 
     /// Compiles, and installs PySpark meanwhile.
-    fn build(&self) -> Result<()> {
+    fn build(&self, spark: Option<Environment>) -> Result<()> {
         let mut programs = vec![self.program];
         if self.engine.is_some() && std::env::var_os("DOYEN_BIN").is_none() {
             eprintln!("✓ prerequisites\n… build doyen; the first build takes minutes");
@@ -90,8 +119,8 @@ impl Task<'_> {
         if self.is_linted {
             cargo.envs(build::LINTED);
         }
-        let lacks_spark = self.engine == Some(Engine::Spark) && !PYSPARK.is_installed();
-        let download = lacks_spark.then(|| thread::spawn(install_pyspark));
+        let missing = spark.filter(|spark| !spark.is_installed());
+        let download = missing.map(|spark| thread::spawn(move || install_pyspark(&spark)));
         let status = cargo
             .status()
             .map_err(|error| Error::other(format!("cannot run cargo: {error}")));
@@ -110,9 +139,13 @@ impl Task<'_> {
     }
 
     /// Replaces this process, so that signals and the exit code are the task's.
-    fn exec(&self) -> Error {
+    fn exec(&self, java_home: Option<&Path>) -> Error {
         let program = build::target().join("debug").join(self.program);
         let mut task = Command::new(&program);
+        if let Some(home) = java_home {
+            eprintln!("✓ Java for Spark 3.5: {}", home.display());
+            task.env("JAVA_HOME", home);
+        }
         let error = task
             .env("CARGO_TARGET_DIR", build::target())
             .args(self.arguments)
@@ -121,13 +154,15 @@ impl Task<'_> {
     }
 }
 
-fn install_pyspark() -> Result<()> {
-    eprintln!(
-        "… install PySpark (320 MB) in target/{} meanwhile",
-        PYSPARK.folder
-    );
+fn install_pyspark(spark: &Environment) -> Result<()> {
+    let Environment {
+        requirements,
+        folder,
+        ..
+    } = spark;
+    eprintln!("… install {requirements} (over 300 MB) in target/{folder} meanwhile");
     // Cargo's progress bar has the terminal, so only a failure interrupts it.
-    PYSPARK.install(&|_| ()).inspect_err(|error| {
+    spark.install(&|_| ()).inspect_err(|error| {
         eprintln!("\nerror: {error}\nThe build goes on, and the next run will reuse it.");
     })
 }

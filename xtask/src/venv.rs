@@ -1,6 +1,6 @@
 //! Private Python environments under `target/`.
 
-use crate::{build, machine};
+use crate::{build, conda, java, machine};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Error, Result};
 use std::ops::RangeInclusive;
@@ -10,7 +10,10 @@ use std::process::{Command, Stdio};
 /// Ends the range of Pythons of packages that are known to fail on no later one.
 pub const OR_LATER: u32 = 30;
 
-/// The Spark of the demo and of most tests.
+/// The newest Python that Spark 3.5 supports. Every environment works on it.
+const OLDER_PYTHON: &str = "python=3.11";
+
+/// The Spark of most tests.
 pub const PYSPARK: Environment = Environment {
     title: "PySpark",
     folder: "pyspark-venv",
@@ -19,6 +22,25 @@ pub const PYSPARK: Environment = Environment {
     pythons: 8..=13,
     check: &["python", "-c", "import pyspark; print(pyspark.__version__)"],
 };
+
+/// The Spark that runs on the newest Java and Python.
+pub const PYSPARK_4_3: Environment = Environment {
+    folder: "pyspark43-venv",
+    requirements: "pyspark==4.3.0",
+    pythons: 11..=OR_LATER,
+    ..PYSPARK
+};
+
+/// The Spark of the demo, and the Javas that it runs on: that of the tests if the machine's own Java and
+/// Python allow it, so that it is downloaded once.
+#[must_use]
+pub fn spark_of_demo() -> (Environment, RangeInclusive<u32>) {
+    let has_python = PYSPARK.is_installed() || machine::find_python(&PYSPARK.pythons).is_ok();
+    match has_python && java::require(&java::FOR_SPARK_3).is_ok() {
+        true => (PYSPARK, java::FOR_SPARK_3),
+        false => (PYSPARK_4_3, java::FOR_SPARK_4_3),
+    }
+}
 
 /// Holds the requirements of an environment whose installation has finished.
 const MARKER: &str = ".doyen-complete";
@@ -115,15 +137,22 @@ impl Environment {
         build::target().join(self.folder)
     }
 
-    fn base_python(&self) -> Result<String> {
-        machine::find_python(&self.pythons).map_err(|problem| {
+    /// One of the machine, else conda-forge's.
+    fn base_python(&self) -> Result<PathBuf> {
+        let found = machine::find_python(&self.pythons);
+        if found.is_err() && conda::require_micromamba().is_ok() {
+            let prefix = conda::environment(OLDER_PYTHON, &mut |text| eprintln!("… {text}"))?;
+            return Ok(prefix.join("bin/python3"));
+        }
+        found.map(PathBuf::from).map_err(|problem| {
             let versions = match self.pythons.clone().into_inner() {
                 (min, OR_LATER) => format!("3.{min} or later"),
                 (min, max) => format!("3.{min} to 3.{max}"),
             };
             Error::other(format!(
                 "{problem}. For {}, install Python {versions} with its `venv` module (Debian: \
-                 `apt install python3-venv`), as `python3` or `python3.N` in PATH",
+                 `apt install python3-venv`), as `python3` or `python3.N` in PATH, or put \
+                 `micromamba` in PATH to have it fetched",
                 self.title
             ))
         })

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 const COMPILED: &str = "cargo was called";
+const NEWEST_JAVA: &str = "echo 'openjdk version \"25.0.3\"' >&2";
 
 /// Stand-ins for the programs of a machine that has everything. A download and a build fail.
 const COMPLETE: [(&str, &str); 4] = [
@@ -22,8 +23,7 @@ fn xtask(case: &str, line: &str, changes: &[(&str, &str)]) -> (i32, String) {
     fs::create_dir_all(&folder).unwrap();
     for (name, script) in COMPLETE.iter().chain(changes) {
         // By a child: a file that this process has open while another test forks cannot be executed.
-        let write =
-            r#"rm -f $0; [ -z "$1" ] || { printf '#!/bin/sh\n%s\n' "$1" >$0; chmod +x $0; }"#;
+        let write = r#"mkdir -p $(dirname $0); rm -f $0; [ -z "$1" ] || { printf '#!/bin/sh\n%s\n' "$1" >$0; chmod +x $0; }"#;
         let mut shell = Command::new("sh");
         shell.args(["-c", write, name, script]).current_dir(&folder);
         assert!(shell.status().unwrap().success());
@@ -31,7 +31,7 @@ fn xtask(case: &str, line: &str, changes: &[(&str, &str)]) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_xtask"));
     command.args(line.split_whitespace()).env_clear();
     command
-        .env("PATH", &folder)
+        .env("PATH", format!("{0}:{0}/jvm/25/bin", folder.display()))
         .env("CARGO_TARGET_DIR", &folder);
     let output = command.output().unwrap();
     fs::remove_dir_all(folder).unwrap();
@@ -46,10 +46,8 @@ fn missing_prerequisite_stops_before_build() {
         ("cc", "", "cannot run cc", "build-essential"),
         ("java", "", "cannot run java", java),
         ("java", "echo 'version \"1.8.0_392\"'", "is Java 8", java),
-        ("java", "echo 'version \"25\"'", "is Java 25", java),
         ("java", "echo no java here", "says: no java here", java),
         ("python3", "", "cannot run python3", "install Python"),
-        ("python3", "echo 14", "is Python 3.14", "3.8 to 3.13"),
         (
             "python3",
             "echo no ensurepip; exit 1",
@@ -64,6 +62,44 @@ fn missing_prerequisite_stops_before_build() {
                 assert!(printed.contains(part), "no `{part}` in: {printed}");
             }
         }
+    }
+}
+
+#[test]
+fn only_tests_need_older_java_and_python() {
+    let newest = [("java", NEWEST_JAVA), ("python3", "echo 15; [ $1 != -m ]")];
+    let (code, printed) = xtask("newest", "demo", &newest);
+    assert!(code == 1 && printed.contains("pyspark==4.3"), "{printed}");
+    assert!(printed.contains(COMPILED), "{printed}");
+    for command in ["check", "ci"] {
+        let (code, printed) = xtask("newest", command, &newest);
+        assert!(code == 1 && !printed.contains(COMPILED), "{printed}");
+        let parts = "is Java 25|openjdk-17|is Python 3.15|3.8 to 3.13|micromamba";
+        for part in parts.split('|') {
+            assert!(printed.contains(part), "no `{part}` in: {printed}");
+        }
+    }
+}
+
+#[test]
+fn task_gets_an_older_java() {
+    let beside = [
+        ("jvm/25/bin/java", NEWEST_JAVA),
+        ("jvm/17/release", "JAVA_VERSION=\"17.0.15\""),
+        ("jvm/11/release", "JAVA_VERSION=\"11.0.2\""),
+        ("java", ""),
+    ];
+    // It creates the program in the folder after `--prefix`.
+    let create = "[ $1 = --version ] || { /bin/mkdir -p $8/bin; : >$8/bin/java; }";
+    let fetched = [("java", NEWEST_JAVA), ("micromamba", create)];
+    let built = [
+        ("cargo", "true"),
+        ("debug/doyen-tasks", "echo home=$JAVA_HOME"),
+    ];
+    for (machine, home) in [(&beside[..], "/jvm/17\n"), (&fetched, "/openjdk-17\n")] {
+        let (code, printed) = xtask("older", "test", &[machine, &built].concat());
+        let (_, found) = printed.split_once("home=").unwrap();
+        assert!(code == 0 && found.contains(home), "{printed}");
     }
 }
 

@@ -1,13 +1,7 @@
-//! Programs of conda-forge, installed once by `micromamba` under `target/services/conda`.
-//!
-//! They serve where Debian has no package. No other channel is used.
+//! Programs of conda-forge. They serve where Debian has no package.
 
-use crate::program::target;
-use crate::running::run;
-use anyhow::{Context, Result, anyhow, bail};
-use std::fs::{self, File};
+use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
-use std::process::Command;
 
 /// The package of Helm.
 pub const HELM: &str = "kubernetes-helm=4";
@@ -19,8 +13,8 @@ pub const SPARKLYR: &str = "r-sparklyr=1.9.3 r-dbplyr=2.5.2";
 pub const NGINX: &str = "nginx=1.30";
 /// The package of Java 21.
 pub const JAVA_21: &str = "openjdk=21";
-/// Marks an environment whose installation finished.
-const INSTALLED: &str = ".installed";
+/// The package of Java 25.
+pub const JAVA_25: &str = "openjdk=25";
 
 /// The program `name` of a package, such as `etcd` or `kubernetes-server=1.34`. Installs the
 /// package if necessary, and reports that through `say`.
@@ -43,10 +37,8 @@ pub fn program(package: &str, name: &str, say: &mut dyn FnMut(&str)) -> Result<P
 /// # Errors
 /// As [`program`].
 pub fn java_home(package: &str) -> Result<PathBuf> {
-    let mut home = fs::canonicalize(program(package, "java", &mut |_| ())?)?;
-    home.pop();
-    home.pop();
-    Ok(home)
+    let java = program(package, "java", &mut |_| ())?;
+    xtask::java::home_of(&java).with_context(|| format!("{} has no home", java.display()))
 }
 
 /// Whether packages can be installed.
@@ -54,10 +46,7 @@ pub fn java_home(package: &str) -> Result<PathBuf> {
 /// # Errors
 /// `micromamba` cannot be run.
 pub fn has_micromamba() -> Result<()> {
-    let version = run(Command::new("micromamba").arg("--version"));
-    version
-        .map(drop)
-        .map_err(|error| anyhow!("{error:#}; remedy: put `micromamba` in PATH"))
+    Ok(xtask::conda::require_micromamba()?)
 }
 
 /// The environment that holds this package and its dependencies.
@@ -65,33 +54,5 @@ pub fn has_micromamba() -> Result<()> {
 /// # Errors
 /// `micromamba` is not in `PATH`, or the installation fails.
 pub fn environment(package: &str, say: &mut dyn FnMut(&str)) -> Result<PathBuf> {
-    let root = target().join("services/conda");
-    let prefix = root.join(package.replace(['=', ' '], "-"));
-    let is_installed = || prefix.join(INSTALLED).is_file();
-    if is_installed() {
-        return Ok(prefix);
-    }
-    // An environment holds its own path, so it cannot be built elsewhere and renamed. Tests that
-    // run at the same time take turns instead.
-    fs::create_dir_all(&root)?;
-    let lock = File::create(root.join(".lock"))?;
-    lock.lock()?;
-    if is_installed() {
-        return Ok(prefix);
-    }
-    has_micromamba().with_context(|| format!("{package} comes from conda-forge"))?;
-    say(&format!("installing {package} from conda-forge"));
-    if prefix.exists() {
-        fs::remove_dir_all(&prefix)?;
-    }
-    let mut create = Command::new("micromamba");
-    create.args(["create", "--yes", "--quiet", "--override-channels"]);
-    create.args(["--channel", "conda-forge", "--prefix"]);
-    create.arg(&prefix).args(package.split(' '));
-    // It would list the environment, and lock its process, in the user's home.
-    create.env("MAMBA_REGISTER_ENVS", "false");
-    create.env("XDG_CACHE_HOME", root.join(".cache"));
-    run(create.env("MAMBA_ROOT_PREFIX", root.join(".cache")))?;
-    fs::write(prefix.join(INSTALLED), "")?;
-    Ok(prefix)
+    Ok(xtask::conda::environment(package, say)?)
 }

@@ -34,7 +34,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-pub use xtask::machine::java_program;
+pub use xtask::java::program as java_program;
 
 /// A server that runs on after the program that started it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use anyhow::Result;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use xtask::machine::require_java;
+use xtask::java;
 use xtask::venv::{Environment, PYSPARK};
 
 /// What the Spark Connect client of PySpark 3.5 needs.
@@ -42,7 +42,7 @@ pub fn install(environment: &Environment) -> Result<PathBuf> {
 /// # Errors
 /// Java or Python is missing or has the wrong version, or pip fails: each with the remedy.
 pub fn spark_python() -> Result<PathBuf> {
-    require_java()?;
+    java::require(&java::FOR_SPARK_3)?;
     Ok(install(&PYSPARK)?.join("python"))
 }
 

@@ -54,7 +54,7 @@ fn compiled_jobs_find_every_member() {
 }
 
 /// From a declaration and its descriptor, which has the types that the JVM links by.
-fn member(lines: &[&str]) -> String {
+fn member(lines: &[&str; 2]) -> String {
     let declaration = lines[0].trim().trim_end_matches(';');
     let before = declaration.split('(').next().unwrap();
     let name = before.rsplit([' ', '.']).next().unwrap();

@@ -57,7 +57,7 @@ const TOOLS: Environment = Environment {
 const PYTHON_CHECKS: Environment = Environment {
     title: "ruff and mypy",
     folder: "lint-venv",
-    requirements: "ruff==0.17.8\nmypy==2.5.0",
+    requirements: "ruff==0.17.9\nmypy==2.5.0",
     pythons: 11..=OR_LATER,
     check: &["mypy", "--version"],
 };
@@ -88,7 +88,7 @@ The full run:
 Parts that need more:
   features    libkrb5-dev and libclang-dev
   fuzz        a C++ compiler. Failing inputs are left in target/ci/fuzz
-  wheel       Java 17, and /usr/bin/python3 with venv, of a version that the recommended Spark supports
+  wheel       micromamba, and /usr/bin/python3 with venv, of a version that Spark 3.5 supports
   guest, image, docker, compose, chart, spark-pods
               root on an x86-64 Debian, micromamba, 8 GB of memory, 15 GB of disk, and a core for
               the emulated guest alone. tests/containers/__main__.py has their method
@@ -107,7 +107,8 @@ Prerequisites:
   `test`, `check` and `ci` read the needs that each test states (tests/src/needs.rs), provide what
   they can, and pass nextest the tests that can run. The summary counts the others as skipped, by
   reason. Tools and servers come from PyPI, Debian, Maven Central and conda-forge, and go into
-  target/.
+  target/. So do Java 17 and Python 3.11 for Spark 3.5, unless they are installed: Java beside the
+  default one, as in /usr/lib/jvm, and Python as `python3.11` in PATH.
 
   No test is retried. .config/nextest.toml says which tests run together, and why. The demo,
   `cargo test`, `check` and `test` share one build.

@@ -18,8 +18,8 @@ const SIMULATIONS: &str = "doyen-sim::sim";
 
 const HELP: &str = "\
 It runs the crates' tests except sim/tests, real servers with a failover, seeded byte streams, Spark
-through each API, and a short simulation. It needs Python 3 and Java 17 or 21, and for Spark Connect
-Python 3.11 to 3.13. `cargo xtask test --help` says how prerequisites are provided.";
+through each API, and a short simulation. Its Spark 3.5 needs Java 17 and Python 3.11, which are
+fetched with micromamba if they are not installed. `cargo xtask test --help` says how.";
 
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = HELP)]

@@ -5,19 +5,12 @@ use crate::say::Step;
 use anyhow::Result;
 use doyen_tests::needs::Need;
 use std::path::PathBuf;
-use xtask::venv::{Environment, PYSPARK};
+use xtask::venv::{Environment, PYSPARK, PYSPARK_4_3};
 
 const PYSPARK_4: Environment = Environment {
     folder: "pyspark4-venv",
     requirements: "pyspark==4.1.3",
     pythons: 10..=13,
-    ..PYSPARK
-};
-
-const PYSPARK_4_3: Environment = Environment {
-    folder: "pyspark43-venv",
-    requirements: "pyspark==4.3.0",
-    pythons: 11..=13,
     ..PYSPARK
 };
 
@@ -29,6 +22,7 @@ const CONNECT_4: Environment = Environment {
 
 const CONNECT_4_3: Environment = Environment {
     folder: "connect43-venv",
+    pythons: PYSPARK_4_3.pythons,
     ..CONNECT_4
 };
 
@@ -76,7 +70,7 @@ const NEWEST_4_3: [Environment; 2] = [
     },
     Environment {
         folder: "newest43-venv",
-        ..CONNECT_4
+        ..CONNECT_4_3
     },
 ];
 

@@ -75,7 +75,7 @@ impl Prerequisites {
 
     fn provide(&mut self, need: Need) -> Result<()> {
         if is_spark(need) {
-            xtask::machine::require_java()?;
+            xtask::java::require(&xtask::java::FOR_SPARK_3)?;
         }
         let found = match (need, Packages::of(need)) {
             (Need::Heavy, _) => Ok(None),

@@ -40,7 +40,7 @@ const EXAMPLES: &str = "Examples:
   cargo xtask package --programs target/debug --fast   package programs that are already built
 
 The packages run on this architecture. The wheel needs glibc 2.17, and holds the JVM part
-for the recommended Spark; building it needs Java 17 and Python 3.11 to 3.13. The other
+for Spark 3.5 and 4.3; building it needs the Java and Python of `check`. The other
 packages take `doyen` and that part from the wheel, if it is built too. `doyen-sim`, and
 `doyen` without the wheel, need this system's C library or a newer one.
 DEBFULLNAME and DEBEMAIL name the maintainer of the .deb. SOURCE_DATE_EPOCH sets the

@@ -5,11 +5,12 @@ use crate::python;
 use anyhow::{Context, Result, ensure};
 use doyen_tests::program;
 use doyen_tests::running::run;
+use doyen_tests::services::spark;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::build::LINTED;
-use xtask::venv::{Environment, OR_LATER};
+use xtask::venv::{Environment, OR_LATER, PYSPARK_4_3};
 
 /// They stay in one place: Cargo compiles everything again when the linker's path changes.
 const TOOLS: Environment = Environment {
@@ -36,6 +37,8 @@ impl Wheel {
     /// Builds it with this profile of Cargo, into a folder that has no other wheel.
     pub(crate) fn build(profile: &str, folder: &Path) -> Result<Self> {
         let python = python::with_spark(&TOOLS, &python::spark_python()?)?;
+        // The extra `spark` installs it on the newest Pythons.
+        let newer = spark::home(&python::install(&PYSPARK_4_3)?.join("python"))?;
         let notices = folder.join("notices");
         fs::write(&notices, licenses::third_party()?)?;
         let inherited = std::env::var_os("PATH").unwrap_or_default();
@@ -45,6 +48,7 @@ impl Wheel {
         pip.args(["-m", "pip", "wheel", "--verbose", "--no-deps"])
             .args(["--no-build-isolation", "--disable-pip-version-check"])
             .arg(format!("--config-settings=notices={}", notices.display()))
+            .arg(format!("--config-settings=other-spark={}", newer.display()))
             .arg("--wheel-dir")
             .args([folder, &program::root()])
             .env("PATH", std::env::join_paths(path)?)
@@ -86,7 +90,10 @@ mod tests {
     #[test]
     fn extra_has_the_spark_of_the_tests() {
         let project = fs::read_to_string(program::root().join("pyproject.toml")).unwrap();
-        let requirement = format!("\"{}\",", xtask::venv::PYSPARK.requirements);
-        assert!(project.contains(&requirement), "no {requirement}");
+        let project = project.replace("[connect]", "");
+        for spark in [xtask::venv::PYSPARK, PYSPARK_4_3] {
+            let requirement = format!("\"{};", spark.requirements);
+            assert!(project.contains(&requirement), "no {requirement}");
+        }
     }
 }

@@ -23,9 +23,9 @@ const PRINT_DIST_CLASS_PATH: &str =
 const JAVA_MAX: u32 = 22;
 
 /// The lines of Spark that Doyen's tests run on, with the minor versions of Python 3 that each
-/// lists in its package's metadata.
+/// lists in its package's metadata. Spark 4.3 is older than Python 3.15, and works on it.
 const TESTED: [((u32, u32), RangeInclusive<u32>); 3] =
-    [((3, 5), 8..=11), ((4, 1), 10..=14), ((4, 3), 11..=14)];
+    [((3, 5), 8..=11), ((4, 1), 10..=14), ((4, 3), 11..=15)];
 
 /// An installed Spark with the Java that starts it.
 #[derive(Clone, Debug)]
@@ -237,7 +237,7 @@ impl Installation {
                     "{} is Java {java}, with which Spark {version} does not start",
                     self.java.display()
                 ),
-                "Install Java 17 and set JAVA_HOME.",
+                "Install Java 17 and set JAVA_HOME. For Java 25, use Spark 4.3.",
             )),
             _ => Ok(()),
         }
@@ -262,7 +262,8 @@ async fn pyspark_home(
     environment: &BTreeMap<String, String>,
 ) -> Result<PathBuf, InstallationError> {
     const NOT_FOUND: &str = "Spark was not found: SPARK_HOME is not set";
-    const OR_SPARK: &str = "Or install Spark and set SPARK_HOME or the setting spark.home.";
+    const OR_SPARK: &str = "Or install Spark and set SPARK_HOME or the setting spark.home. Jobs \
+                            that are built for Scala 2.12 need pyspark==3.5.6.";
     let output = Command::new(python)
         .args(["-c", FIND_PYSPARK])
         .env_clear()
@@ -275,7 +276,7 @@ async fn pyspark_home(
             InstallationError::with_remedy(
                 format!("{NOT_FOUND}, and {python} cannot be started ({error})"),
                 format!(
-                    "Install Python 3.8 or later with `pip install pyspark==3.5.6`, or name one \
+                    "Install Python 3.8 or later with `pip install pyspark`, or name one \
                      by the setting python.executable. {OR_SPARK}"
                 ),
             )
@@ -286,7 +287,7 @@ async fn pyspark_home(
         _ => Err(InstallationError::with_remedy(
             format!("{NOT_FOUND}, and PySpark is not there for {python}"),
             format!(
-                "Install it with `{python} -m pip install pyspark==3.5.6`, or name another Python \
+                "Install it with `{python} -m pip install pyspark`, or name another Python \
                  by the setting python.executable. {OR_SPARK}"
             ),
         )),
@@ -385,10 +386,10 @@ mod tests {
         for (core, supported) in [
             ("2.12-3.5.10", 8..=11),
             ("2.13-4.1.4", 10..=14),
-            ("2.13-4.3.0", 11..=14),
+            ("2.13-4.3.0", 11..=15),
         ] {
             let spark = find(core, "17").await.unwrap();
-            for minor in 7..=15 {
+            for minor in 7..=16 {
                 let warning = spark.python_warning(&format!("Python 3.{minor}.2\n"));
                 assert_eq!(warning.is_none(), supported.contains(&minor), "{warning:?}");
             }
