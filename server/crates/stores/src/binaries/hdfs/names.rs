@@ -29,6 +29,13 @@ const CLOCK_HOLDS: Duration = Duration::from_secs(600);
 const UNCHANGED: u64 = u64::MAX;
 /// Folders and files are for this user alone.
 const FOLDER_MODE: u32 = 0o700;
+/// Each write states these itself. The library would refuse to connect over a value that it cannot read.
+const OF_NEW_FILES: [&str; 4] = [
+    "dfs.blocksize",
+    "dfs.replication",
+    "dfs.umaskmode",
+    "fs.permissions.umask-mode",
+];
 
 /// The NameNodes of one HDFS.
 pub(super) struct NameNodes {
@@ -390,7 +397,9 @@ fn build(
         }
     }
     // Later entries win. The library must find no files of its own: it would misread them.
-    let properties = site.properties.values.clone().into_iter().chain(properties);
+    let of_site = site.properties.values.clone().into_iter();
+    let of_site = of_site.filter(|(key, _)| !OF_NEW_FILES.contains(&key.as_str()));
+    let properties = of_site.chain(properties);
     let target = dial::target(site, addresses, url.trim_start_matches("hdfs://"));
     let builder = ClientBuilder::new()
         .with_url(format!("hdfs://{target}"))
