@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The version of rustdoc's JSON that the pinned toolchain writes.
-const FORMAT: u64 = 57;
+const FORMAT: u64 = 61;
 
 #[derive(Deserialize)]
 struct Crate {
