@@ -218,7 +218,7 @@ impl Client {
             .clone()
             .map(|value| ("authorization", value));
         for (name, value) in call.headers.into_iter().chain(login) {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         let request = request.body(call.body).with_context(|| what.clone())?;
         let exchange = async {

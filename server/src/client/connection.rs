@@ -86,7 +86,7 @@ impl ConnectionArgs {
         let Some(header) = header else {
             return Ok(None);
         };
-        let mut header = HeaderValue::from_str(&header)
+        let mut header = HeaderValue::from_bytes(header.as_bytes())
             .map_err(|_| Error::Usage("a token must be one line of printable text".to_owned()))?;
         header.set_sensitive(true);
         Ok(Some(header))

@@ -173,7 +173,7 @@ impl Client {
         }
         if let Some(key) = &request.idempotency_key {
             builder = builder
-                .header("idempotency-key", key)
+                .header("idempotency-key", key.as_bytes())
                 .header("prefer", "progress");
         }
         let builder = match &request.body {

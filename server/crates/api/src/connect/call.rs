@@ -175,7 +175,7 @@ async fn send(
         .header(TE, "trailers")
         .header(TOKEN, &exchange.link.offer.token);
     for (name, value) in own_headers {
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     for name in PASSED_HEADERS {
         if let Some(value) = head.headers.get(name) {

@@ -10,7 +10,7 @@ pub(crate) fn redirect(target: &str) -> Response {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::SEE_OTHER;
     let headers = response.headers_mut();
-    headers.extend(HeaderValue::try_from(target).map(|value| (LOCATION, value)));
+    headers.extend(HeaderValue::from_bytes(target.as_bytes()).map(|value| (LOCATION, value)));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     response

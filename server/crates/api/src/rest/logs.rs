@@ -70,7 +70,7 @@ fn respond(log: Log) -> Response {
         );
     }
     if let (Some(Stream::Stdout), Some(loss)) = (log.stream, log.loss) {
-        let why = HeaderValue::try_from(loss.to_string());
+        let why = HeaderValue::from_bytes(loss.to_string().as_bytes());
         headers.insert(LOSS, why.unwrap_or(HeaderValue::from_static("unknown")));
     }
     response

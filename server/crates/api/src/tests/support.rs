@@ -198,7 +198,7 @@ impl World {
         let mut request = Request::builder().method(method).uri(uri);
         for header in headers {
             let (name, value) = header.split_once(": ").unwrap();
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         self.send_request(request.body(body.into()).unwrap()).await
     }

@@ -343,7 +343,7 @@ fn stopping(app: &App, request: &ApiRequest) -> Response {
         .and_then(|host| host.to_str().ok());
     let scheme = if app.extras.is_https { "https" } else { "http" };
     let location = absolute(scheme, &request.uri, host.unwrap_or("localhost"));
-    if let Ok(value) = HeaderValue::from_str(&location) {
+    if let Ok(value) = HeaderValue::from_bytes(location.as_bytes()) {
         response.headers_mut().insert(LOCATION, value);
     }
     response
