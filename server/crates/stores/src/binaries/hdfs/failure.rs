@@ -203,6 +203,7 @@ impl From<HdfsError> for Failure {
 fn of_exception(class: &str, text: &str) -> Kind {
     match class.rsplit('.').next().unwrap_or_default() {
         "FileNotFoundException" => Kind::Missing,
+        "AccessControlException" if text.starts_with("SIMPLE authentication") => Kind::HungUp,
         "AccessControlException" => Kind::Denied,
         "SaslException" => Kind::Unknown,
         "SafeModeException" => Kind::SafeMode,
@@ -264,9 +265,11 @@ mod tests {
         let quota = "org.apache.hadoop.hdfs.protocol.DSQuotaExceededException";
         let full = "File /a could only be written to 0 of the 1 minReplication nodes.";
         let down = format!("{full} There are 0 datanode(s) running and 0 node(s) are excluded");
+        let no_login = "SIMPLE authentication is not enabled.  Available:[TOKEN, KERBEROS]";
         let cases = [
             ("javax.security.sasl.SaslException", "", Kind::Unknown),
             ("java.io.FileNotFoundException", "", Kind::Missing),
+            ("x.AccessControlException", no_login, Kind::HungUp),
             ("x.SafeModeException", "", Kind::SafeMode),
             ("org.apache.hadoop.ipc.StandbyException", "", Kind::Standby),
             (quota, "", Kind::Quota),

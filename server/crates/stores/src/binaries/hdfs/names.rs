@@ -29,13 +29,19 @@ const CLOCK_HOLDS: Duration = Duration::from_secs(600);
 const UNCHANGED: u64 = u64::MAX;
 /// Folders and files are for this user alone.
 const FOLDER_MODE: u32 = 0o700;
-/// Each write states these itself. The library would refuse to connect over a value that it cannot read.
-const OF_NEW_FILES: [&str; 4] = [
+/// The site's settings that the library does not get.
+const WITHHELD: [&str; 5] = [
+    // Each write states these itself, and the library fails on a value that it cannot read.
     "dfs.blocksize",
     "dfs.replication",
     "dfs.umaskmode",
     "fs.permissions.umask-mode",
+    // It dials an address, so `_HOST` would need a reverse lookup. It takes the principal that the
+    // NameNode names instead, if that matches `dfs.namenode.kerberos.principal.pattern`.
+    "dfs.namenode.kerberos.principal",
 ];
+/// Unless the site says otherwise, a client with Kerberos also works with an HDFS without it.
+const FALLS_BACK: (&str, &str) = ("ipc.client.fallback-to-simple-auth-allowed", "true");
 
 /// The NameNodes of one HDFS.
 pub(super) struct NameNodes {
@@ -398,8 +404,9 @@ fn build(
     }
     // Later entries win. The library must find no files of its own: it would misread them.
     let of_site = site.properties.values.clone().into_iter();
-    let of_site = of_site.filter(|(key, _)| !OF_NEW_FILES.contains(&key.as_str()));
-    let properties = of_site.chain(properties);
+    let of_site = of_site.filter(|(key, _)| !WITHHELD.contains(&key.as_str()));
+    let defaults = [(FALLS_BACK.0.to_owned(), FALLS_BACK.1.to_owned())];
+    let properties = defaults.into_iter().chain(of_site).chain(properties);
     let target = dial::target(site, addresses, url.trim_start_matches("hdfs://"));
     let builder = ClientBuilder::new()
         .with_url(format!("hdfs://{target}"))
