@@ -35,6 +35,8 @@ impl User {
             port: ports::free(1).unwrap()[0],
         };
         mock::install(&user.path("spark"), include_str!("spares/mock_submit.py"));
+        // It runs on the machine's Python, of which Spark 3.5 may warn.
+        user.change_spark("2.12-3.5.6", "2.13-4.3.0");
         fs::write(user.path("spark/jars/hadoop-client-api-3.3.4.jar"), "").unwrap();
         fs::write(user.path("hello.py"), "print('hello')").unwrap();
         user
@@ -42,6 +44,12 @@ impl User {
 
     fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
+    }
+
+    /// Gives the mock other versions of Scala and Spark.
+    fn change_spark(&self, from: &str, to: &str) {
+        let jar = |versions| self.path(&format!("spark/jars/spark-core_{versions}.jar"));
+        fs::rename(jar(from), jar(to)).unwrap();
     }
 
     fn url(&self) -> String {
@@ -199,12 +207,11 @@ async fn the_printed_commands_run_a_script() {
 
     // In another folder, with another Spark, and while Connect's port is in use.
     let _taken = TcpListener::bind(connect).unwrap();
-    let jar = |version| user.path(&format!("spark/jars/spark-core_2.12-{version}.jar"));
-    fs::rename(jar("3.5.6"), jar("3.5.7")).unwrap();
+    user.change_spark("2.13-4.3.0", "2.13-4.3.1");
     let mut again = user.dev("");
     again.current_dir(user.path("spark"));
     let dev = user.start(again).await;
-    assert!(dev.stdout().contains("Spark 3.5.7") && !dev.stdout().contains(connect));
+    assert!(dev.stdout().contains("Spark 4.3.1") && !dev.stdout().contains(connect));
     user.client("jobs")
         .run()
         .assert(0, &["hello.py", "FINISHED"]);
@@ -345,6 +352,7 @@ fn each_refusal_has_a_remedy() {
     let without = |name| user.dev("").env(name, user.path("absent")).run();
     without("JAVA_HOME").fails(1, "Install Java 17");
     without("SPARK_HOME").fails(1, "set SPARK_HOME to an installation");
+    user.change_spark("2.13-4.3.0", "2.12-3.5.6");
     fs::write(user.path("spark/release"), "JAVA_VERSION=\"25\"\n").unwrap();
     user.dev("")
         .run()
