@@ -171,6 +171,7 @@ impl From<HdfsError> for Failure {
                 return Self::new(Kind::EncryptionZone, said);
             }
             HdfsError::FileNotFound(_) => Kind::Missing,
+            HdfsError::PermissionDenied(_) => Kind::Denied,
             HdfsError::AlreadyExists(_) => Kind::Taken,
             HdfsError::IOError(error) if error.kind() == ErrorKind::ConnectionAborted => {
                 Kind::HungUp
@@ -194,6 +195,7 @@ impl From<HdfsError> for Failure {
                 format!("{class}: {}", in_short(&text))
             }
             HdfsError::GSSAPIError(_, _, text) => format!("Kerberos: {}", in_short(&text)),
+            HdfsError::PermissionDenied(text) => in_short(&text).to_owned(),
             other => in_short(&other.to_string()).to_owned(),
         };
         Self { kind, said }
@@ -231,8 +233,7 @@ mod tests {
     #[test]
     fn exception_becomes_one_line() {
         let stack = "Permission denied: user=eve, access=WRITE\n\tat org.apache.hadoop.X(X.java:1)";
-        let class = "org.apache.hadoop.security.AccessControlException";
-        let failure = Failure::from(HdfsError::RPCError(class.into(), stack.into()));
+        let failure = Failure::from(HdfsError::PermissionDenied(stack.into()));
         assert_eq!(failure.kind, Kind::Denied);
         let text = failure.at("hdfs://nn:9000", "/jobs/a").to_string();
         for part in ["/jobs/a", "hdfs://nn:9000", "user=eve", "HADOOP_USER_NAME"] {
@@ -269,6 +270,7 @@ mod tests {
         let cases = [
             ("javax.security.sasl.SaslException", "", Kind::Unknown),
             ("java.io.FileNotFoundException", "", Kind::Missing),
+            ("x.AccessControlException", "", Kind::Denied),
             ("x.AccessControlException", no_login, Kind::HungUp),
             ("x.SafeModeException", "", Kind::SafeMode),
             ("org.apache.hadoop.ipc.StandbyException", "", Kind::Standby),
