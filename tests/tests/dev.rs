@@ -141,7 +141,6 @@ fn readme(verb: &str, user: &User) -> (Vec<String>, String) {
     (
         command.split(' ').skip(2).map(str::to_owned).collect(),
         output
-            .replace("Spark 4.3.0", "Spark 3.5.6")
             .replace(
                 "/home/ann/doyen-venv/bin/doyen",
                 find_doyen().to_str().unwrap(),
@@ -175,6 +174,7 @@ async fn the_readme_shows_all_that_its_commands_print() {
     let id = |text: &str| text.split_whitespace().nth(3).unwrap().to_owned();
     let result = result.replace(&id(&result), &id(&run.stderr));
     assert_eq!(run.stderr + &run.stdout, result);
+    let shown = shown.replace("Spark 4.3.0", "Spark 3.5.6");
     assert_eq!(dev.stdout() + &dev.stderr(), shown);
     assert_eq!(user.stop(dev, Signal::INT).await, STOPPING);
 }
