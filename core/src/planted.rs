@@ -625,7 +625,7 @@ mod catalogue {
         FaultLiftsLimit "fault-lifts-limit" ["goodput_recovery"],
         /// A context that leaves a broken host starts beside its earlier executors (E14).
         HostChangeKeepsExecutors "host-change-keeps-executors" ["no_double_run"],
-        /// A server forgets the announcement that it reads just after a pause (R4).
+        /// A server forgets an announcement whose writer still counts as connected (R4).
         WakesForgettingAnnouncement "wakes-forgetting-announcement" ["rightful_survivors"],
     }
 

@@ -9,7 +9,7 @@
 //! | [`Phase`] | on | next |
 //! |---|---|---|
 //! | `Connected` | a member is disconnected | `Unstable` |
-//! | `Connected` | the writer of an announcement that was read just after a pause stays silent | `Contested` |
+//! | `Connected` | the writer of an announcement stays silent after it is read | `Contested` |
 //! | `Unstable` | the side is unchanged for `stable-after` (20 s), and preferred | replace the roster |
 //! | `Unstable` | the same, but not preferred | `Announcing` |
 //! | `Unstable` | another server's announcement is read | `Contested` |
@@ -64,9 +64,8 @@
 //!   `stable-after`. If it is not preferred, it still announces itself and waits. Its side must be
 //!   steady: unchanged for 3/4 of `downing-delay` and for one and a half heartbeat intervals,
 //!   because the members of one change come or go one by one.
-//! - After a pause, members count as connected until their heartbeats are overdue (S5). An
-//!   announcement that a server reads in that time, and that leaves it out, holds until its writer is
-//!   heard again.
+//! - A member counts as connected until its heartbeat is overdue, also after a pause (S5) or a brief
+//!   heal. So an announcement that leaves its reader out holds until its writer is heard again.
 
 use super::contest::{Contest, Rank, Side};
 use crate::cluster::reachability::connectivity::Peers;
@@ -92,8 +91,8 @@ pub(crate) struct Resolver {
     split_version: Option<Version>,
     /// No member is downed before this time, since reachability is not known yet.
     reachability_known: Time,
-    /// When an announcement without this server was read, if that was before `reachability_known`.
-    read_early: Option<Time>,
+    /// When the last announcement was read, if it leaves this server out.
+    left_out_at: Option<Time>,
     /// When our connection to the store was last replaced, which others may need longer for.
     reconnected: Time,
 }
@@ -139,9 +138,6 @@ impl Resolver {
         planted!(WakesDeciding => return);
         if late >= UNNOTICED {
             self.await_heartbeats(now, unreachable_after);
-        } else if now < self.reachability_known.after(late) {
-            // The detector's timeouts move by as much.
-            self.reachability_known = self.reachability_known.after(late);
         }
     }
 
@@ -171,8 +167,7 @@ impl Resolver {
         let writer = split.value.writer.as_ref();
         if writer.is_some_and(|writer| *writer != state.me) {
             let theirs = &split.value.connected;
-            let is_early = state.now < self.reachability_known && !theirs.contains(&state.me);
-            self.read_early = is_early.then_some(state.now);
+            self.left_out_at = (!theirs.contains(&state.me)).then_some(state.now);
             self.on_announcement(state, roster, theirs);
         } else if let Some(mut contest) = self.contest() {
             contest.rival = None;
@@ -186,10 +181,10 @@ impl Resolver {
         self.set_contest(contest);
     }
 
-    /// Resumes the contest that ended because its rival still counted as connected after a pause.
+    /// Resumes the contest that ended because its rival still counted as connected.
     fn recall_announcement(&mut self, state: &State, roster: &Roster, detector: &Detector) {
         planted!(WakesForgettingAnnouncement => return);
-        let (Some(read), Some(split)) = (self.read_early, &state.records.split) else {
+        let (Some(read), Some(split)) = (self.left_out_at, &state.records.split) else {
             return;
         };
         let is_silent = |writer: &Identity| {

@@ -28,6 +28,8 @@ struct Heartbeat {
     before_admission: bool,
     /// The receiver got proof of the sender's death afterwards (S4).
     is_sender_dead: bool,
+    /// The receiver read afterwards that the sender's side does not include it (R4).
+    is_contradicted: bool,
 }
 
 /// The link between two servers, as one of them sees it.
@@ -114,6 +116,7 @@ impl Connectivity {
             apart: None,
             before_admission: false,
             is_sender_dead: false,
+            is_contradicted: false,
         };
         match received.entry(beat.from.incarnation) {
             Entry::Occupied(last) if last.get().sequence >= beat.sequence => return,
@@ -134,9 +137,9 @@ impl Connectivity {
         }
         let timeout = facts.times.unreachable_after();
         let connected = |member: &Identity| {
-            let last = received
-                .get(&member.incarnation)
-                .filter(|last| !last.before_admission && !last.is_sender_dead);
+            let last = received.get(&member.incarnation).filter(|last| {
+                !(last.before_admission || last.is_sender_dead || last.is_contradicted)
+            });
             member == me
                 || last.is_some_and(|last| last.mutual && clock.since(last.clock) < timeout)
         };
@@ -169,6 +172,14 @@ impl Connectivity {
             if let Some(last) = received.get_mut(&member.incarnation) {
                 last.is_sender_dead |= is_dead;
             }
+        }
+    }
+
+    /// Records that a server read an announcement of `writer` that leaves it out.
+    pub(super) fn left_out(&mut self, server: Incarnation, writer: &Identity) {
+        let received = self.received.get_mut(&server);
+        if let Some(last) = received.and_then(|received| received.get_mut(&writer.incarnation)) {
+            last.is_contradicted = true;
         }
     }
 

@@ -180,6 +180,9 @@ impl JustifiedDowning {
         let by_other = |split: &SplitRecord| split.writer.as_ref().is_some_and(|other| other != by);
         if let Some(split) = split.filter(by_other) {
             self.waived.insert(by.incarnation, (split.generation, at));
+            if let Some(writer) = split.writer.filter(|_| !split.connected.contains(by)) {
+                self.connectivity.left_out(by.incarnation, &writer);
+            }
         }
     }
 
