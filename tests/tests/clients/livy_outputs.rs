@@ -44,6 +44,11 @@ pub(super) async fn python_prints_what_clients_parse(session: &Session) {
     assert_eq!(both[TABLE]["data"], json!([[1]]));
     let keys = data(session, "pyspark", "%json {1: 'a', '1': 'b'}").await;
     assert_eq!(keys, json!({JSON: [[1, "a"], ["1", "b"]]}));
+    let frozen = "import types\n%json types.MappingProxyType({'a': 1})";
+    assert_eq!(
+        data(session, "pyspark", frozen).await,
+        json!({JSON: {"a": 1}})
+    );
     let joined = data(session, "pyspark", "%table spark.sql('SELECT 1 id, 2 id')").await;
     assert_eq!(joined[TABLE]["data"], json!([[1, 2]]));
     assert_eq!(printed(session, "pyspark", "if True:\n  7").await, "");

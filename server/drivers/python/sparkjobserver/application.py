@@ -62,7 +62,9 @@ def _execute(script: str, task: Mapping[str, Any], guest: Any) -> tuple[int, dic
     """The exit code, and the exception that caused it."""
     loader = SourceFileLoader("__main__", script)
     main = sys.modules["__main__"] = types.ModuleType("__main__")
-    vars(main).update(__file__=script, __cached__=None, __loader__=loader, __builtins__=builtins)
+    vars(main).update(__file__=script, __loader__=loader, __builtins__=builtins)
+    if sys.version_info < (3, 15):
+        vars(main).update(__cached__=None)
     try:
         code = compile(loader.get_data(script), script, "exec", dont_inherit=True)
         if task.get("project", {}).get("folder"):

@@ -17,7 +17,7 @@ import re
 import traceback
 from collections import Counter
 from contextlib import suppress
-from typing import Any, Iterable
+from typing import Any, Iterable, Mapping
 
 TABLE = "application/vnd.livy.table.v1+json"
 _CANDIDATES_MAX = 1000
@@ -157,7 +157,7 @@ def _plain(value: Any, depth: int = 0) -> Any:
         return str(value)
     if value is None or isinstance(value, (bool, int, float, str)):
         return value
-    if isinstance(value, dict):
+    if isinstance(value, Mapping):
         if len({str(key) for key in value}) < len(value):
             return _plain(list(value.items()), depth)
         return {str(key): _plain(item, depth + 1) for key, item in value.items()}
