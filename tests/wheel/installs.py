@@ -35,6 +35,7 @@ SCRIPT = """\
 from importlib.metadata import distribution
 
 import doyen_client.dbapi
+import pyspark.pandas
 from pyspark.sql import SparkSession
 
 def installed(_):
