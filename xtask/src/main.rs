@@ -144,7 +144,11 @@ impl Task<'_> {
         let mut task = Command::new(&program);
         if let Some(home) = java_home {
             eprintln!("✓ Java for Spark 3.5: {}", home.display());
-            task.env("JAVA_HOME", home);
+            // Tests also call `java` and `javac` by name.
+            let mut path = home.join("bin").into_os_string();
+            path.push(":");
+            path.push(std::env::var_os("PATH").unwrap_or_default());
+            task.env("JAVA_HOME", home).env("PATH", path);
         }
         let error = task
             .env("CARGO_TARGET_DIR", build::target())

@@ -94,12 +94,14 @@ fn task_gets_an_older_java() {
     let fetched = [("java", NEWEST_JAVA), ("micromamba", create)];
     let built = [
         ("cargo", "true"),
-        ("debug/doyen-tasks", "echo home=$JAVA_HOME"),
+        ("debug/doyen-tasks", "echo home=$JAVA_HOME; echo path=$PATH"),
     ];
     for (machine, home) in [(&beside[..], "/jvm/17\n"), (&fetched, "/openjdk-17\n")] {
         let (code, printed) = xtask("older", "test", &[machine, &built].concat());
         let (_, found) = printed.split_once("home=").unwrap();
         assert!(code == 0 && found.contains(home), "{printed}");
+        let first = format!("path={}/bin:", found.lines().next().unwrap());
+        assert!(found.contains(&first), "{printed}");
     }
 }
 
