@@ -21,7 +21,7 @@ fn announcing() -> World {
 }
 
 /// This peer reports at once that it gets no heartbeats.
-fn disconnect(world: &mut World, peer: u16) {
+pub(super) fn disconnect(world: &mut World, peer: u16) {
     world.peer(&s(peer)).reaches.clear();
     world.heartbeat(&s(peer));
 }

@@ -30,6 +30,7 @@ mod large_sites;
 mod laws;
 mod leave;
 mod load;
+mod old_announcements;
 mod overdue;
 mod overtaken;
 mod proofs;

@@ -74,6 +74,14 @@ fn roster_and_holder_announced_immediately() {
 }
 
 #[test]
+fn member_in_anothers_place_gets_heartbeats() {
+    let mut world = at_rest();
+    world.writes_roster(&[s(1), s(2), s(4)]);
+    let targets = world.plan.targets.keys().cloned();
+    assert!(targets.eq([s(1).address, s(4).address]));
+}
+
+#[test]
 fn b1_peers_generation_replaces_lost_event() {
     let sends_heartbeats: fn(&mut World) = |world| world.heartbeat(&s(1));
     let joins: fn(&mut World) = |world| asks_to_join(world, &s(4), 4);
@@ -132,20 +140,33 @@ fn draining_server_gossips_once() {
     assert_eq!(world.sent.len(), 2);
 }
 
+/// How many messages server 2 sends at once when server 1 shows an outdated state.
+fn replies(world: &mut World) -> usize {
+    let gossip = Membership::new(s(1), String::new()).gossip().clone();
+    world.forget();
+    world.says(&s(1), Message::Gossip { to: s(2), gossip });
+    world.sent.len()
+}
+
+/// Within 20 ms of a periodic round, the change is still to be sent.
+#[test]
+fn change_takes_the_place_of_a_reply() {
+    for since_round in [10, 250] {
+        let mut world = World::member(2, &[1, 2, 3], 1);
+        world.pass(secs(1) + ms(since_round));
+        asks_to_join(&mut world, &s(4), 3);
+        assert_eq!(replies(&mut world), 0, "{since_round}");
+    }
+}
+
 #[test]
 fn further_replies_wait_for_the_round() {
     let mut world = at_rest();
     // A periodic round has come after the last change.
     world.pass(secs(1));
-    let gossip = Membership::new(s(1), String::new()).gossip().clone();
-    let outdated = Message::Gossip { to: s(2), gossip };
     // The rounds alternate between the other two members.
     for _ in 0..2 {
-        let sent = [(); 3].map(|()| {
-            world.forget();
-            world.says(&s(1), outdated.clone());
-            world.sent.len()
-        });
+        let sent = [(); 3].map(|()| replies(&mut world));
         assert_eq!(sent, [1, 0, 0]);
         world.pass(secs(1));
         assert!(gossip_targets(&world).contains(&s(1)));
@@ -166,5 +187,6 @@ fn no_gossip_before_first_read() {
     let mut world = World::start(&s(2), at_rest().store, config());
     world.store_unavailable = true;
     gossips(&mut world, 1, |_| true);
+    world.handle(Input::Link(LinkEvent::Up { peer: s(1) }));
     assert_eq!(gossip_targets(&world), []);
 }

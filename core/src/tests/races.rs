@@ -206,6 +206,15 @@ fn f2_restart_is_no_duplicate() {
     assert_eq!(warnings(&world), [""; 0]);
 }
 
+/// Until it has read the roster, a downed server goes on sending heartbeats.
+#[test]
+fn f2_downed_member_is_no_duplicate() {
+    let mut world = World::member(1, &[1, 2, 3], 1);
+    world.writes_roster(&[s(1), s(2)]);
+    world.heartbeat(&s(3));
+    assert_eq!(warnings(&world), [""; 0]);
+}
+
 /// The members reach only the first server at that address, so the second is never admitted.
 #[test]
 fn f2_duplicate_that_stays_outside_is_reported() {

@@ -1,6 +1,6 @@
 //! Bootstrapping a cluster again from its record (rules F4, F5).
 
-use super::formation::{ack, link};
+use super::formation::{ack, link, nack};
 use super::world::{StoreResponse, World, cluster, config, layout, ms, reincarnated, s, secs};
 use crate::config::seed_digest;
 use crate::identity::Identity;
@@ -105,6 +105,79 @@ fn f4_storeless_answer_ends_an_outage() {
         world.says(&s(3), Message::ContactNack { seeds, reason });
     }
     assert_eq!(bootstraps_after(world, 27_000), [reincarnated(1)]);
+}
+
+/// Server 2 is silent. Server 3 offers for 14 s, and then declines for this reason until `until`.
+fn offers_then_declines(reason: NackReason, until: u64) -> World {
+    let mut world = cut_off(1, &[2, 3]);
+    link(&mut world, 3);
+    for second in 1..=until {
+        world.pass(secs(1));
+        match second <= 14 {
+            true => ack(&mut world, 3),
+            false => nack(&mut world, 3, reason),
+        }
+    }
+    world
+}
+
+/// A member goes on offering for 5 s without the store.
+#[test]
+fn f4_loss_of_the_store_counts_from_before_the_last_offer() {
+    for (reason, at) in [(NackReason::Storeless, 9 + 27), (NackReason::Leaving, 27)] {
+        let world = offers_then_declines(reason, at - 1);
+        assert_eq!(bootstraps_after(world, 1_000), [reincarnated(1)]);
+    }
+}
+
+#[test]
+fn f4_member_with_the_store_again_gets_its_wait() {
+    let mut world = offers_then_declines(NackReason::Storeless, 34);
+    ack(&mut world, 3);
+    refuse(&mut world, &[2]);
+    assert_eq!(bootstraps_after(world, 2_000), [reincarnated(1)]);
+}
+
+#[test]
+fn f4_outage_delays_nothing_if_nobody_is_downed() {
+    let mut world = offers_then_declines(NackReason::Storeless, 15);
+    refuse(&mut world, &[2]);
+    assert_eq!(world.members(), [s(2), s(3), reincarnated(1)]);
+}
+
+/// A firewall refuses our dials, but server 3 has connected to us. The cluster was alive for long.
+#[test]
+fn f4_offer_prevents_it_for_unreachable_after() {
+    let mut world = restarted(1, &[2, 3]);
+    for _ in 0..15 {
+        world.pass(secs(2));
+        world.store_heartbeat();
+    }
+    world.pass(ms(8_500));
+    link(&mut world, 3);
+    ack(&mut world, 3);
+    refuse(&mut world, &[3]);
+    world.pass(ms(5_490));
+    assert_eq!(world.commits, []);
+    world.pass(ms(20));
+    assert_eq!(world.members(), [s(2), s(3), reincarnated(1)]);
+}
+
+#[test]
+fn f4_full_roster_is_kept_only_by_a_successor() {
+    for (me, wait, members) in [
+        (3, 10_000, vec![s(1), s(2), reincarnated(3)]),
+        (4, 27_000, vec![reincarnated(4)]),
+    ] {
+        let mut config = config();
+        config.limits.members_max = 3;
+        let mut store = StoreModel::new();
+        cluster(&mut store, 3, &[1, 2, 3], &s(1));
+        let mut world = World::start(&reincarnated(me), store, config);
+        world.run();
+        refuse(&mut world, &[1, 2, 3]);
+        assert_eq!(bootstraps_after(world, wait), members);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A server's view of the cluster, and its readiness (rules F8, R2, S7).
 
-use super::world::{World, s, secs};
+use super::world::{World, config, s, secs};
+use crate::store::model::StoreModel;
 use crate::view::ClusterView;
 
 fn view(world: &World) -> ClusterView {
@@ -11,6 +12,21 @@ fn view(world: &World) -> ClusterView {
 fn f8_only_members_take_operations() {
     assert!(view(&World::member(1, &[1], 1)).takes_calls);
     assert!(!view(&World::newcomer(&s(2), &[1], 1)).takes_calls);
+}
+
+#[test]
+fn f8_starting_server_says_what_it_waits_for() {
+    let mut unread = World::start(&s(2), StoreModel::new(), config());
+    unread.store_unavailable = true;
+    unread.run();
+    for (world, expected) in [
+        (unread, "the store has not been read"),
+        (World::without_cluster(&s(2)), "start the first seed node"),
+        (World::newcomer(&s(2), &[1], 1), "has not joined"),
+    ] {
+        let reason = view(&world).not_ready.unwrap();
+        assert!(reason.contains(expected), "{reason}");
+    }
 }
 
 #[test]

@@ -117,3 +117,11 @@ fn s7_any_failure_begins_an_outage() {
         );
     }
 }
+
+#[test]
+fn only_the_holder_gets_a_fence() {
+    for holder in [1, 2] {
+        let mut host = Host::new(&[1, 2], holder);
+        assert_eq!(host.handle().fenced().is_some(), holder == 1);
+    }
+}
