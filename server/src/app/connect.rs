@@ -8,11 +8,11 @@ use doyen_core::records::cluster::Secret;
 use doyen_engine::observed::relay::Relay;
 use doyen_runtime::transport::Encryption;
 use doyen_support::exit::Failure;
+use doyen_support::net::port;
 use doyen_support::net::tls::cluster::ClusterTlsSettings;
 use doyen_support::net::tls::https::Https;
 use doyen_support::net::tunnel::ServerTls;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 
 /// Those that are turned on.
 pub(super) struct Ports {
@@ -44,7 +44,7 @@ async fn open(
         return Ok(None);
     };
     let bind = &config.api.http.bind;
-    let listener = TcpListener::bind((bind.as_str(), port)).await;
+    let listener = port::listen((bind.as_str(), port)).await;
     let listener = listener.map_err(|error| {
         Failure::failed(format!(
             "cannot listen on {bind}:{port} for {what}: {error}; set `{key}` to a free port"

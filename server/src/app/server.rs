@@ -39,6 +39,7 @@ use doyen_service::tasks::recorder::{CloseOnDrop, Recorder};
 use doyen_stores::binaries::cache::{BinaryCache, CACHE_BYTES_MAX};
 use doyen_support::exit;
 use doyen_support::exit::Failure;
+use doyen_support::net::port;
 use doyen_support::net::tls::https::Https;
 use doyen_support::reloadable::Reloadable;
 use rustix::process::{Resource, getrlimit};
@@ -406,14 +407,12 @@ fn https(config: &Configuration) -> Result<Option<Https>, Failure> {
 async fn listen(config: &Configuration) -> Result<TcpListener, Failure> {
     let bind = &config.api.http.bind;
     let port = config.api.http.port;
-    TcpListener::bind((bind.as_str(), port))
-        .await
-        .map_err(|error| {
-            Failure::failed(format!(
-                "cannot listen on {bind}:{port} for HTTP: {error}; set `spark.jobserver.port` to a \
+    port::listen((bind.as_str(), port)).await.map_err(|error| {
+        Failure::failed(format!(
+            "cannot listen on {bind}:{port} for HTTP: {error}; set `spark.jobserver.port` to a \
              free port and `spark.jobserver.bind-address` to an address of this machine"
-            ))
-        })
+        ))
+    })
 }
 
 /// The variables that the configuration refers to, also in Hadoop's files: drivers resolve it again.

@@ -1,9 +1,12 @@
 //! Connections, open requests and followers.
 
 use super::{SmallServer, assert_overloaded, expect};
-use doyen_tests::fixtures::SOON;
+use doyen_tests::fixtures::{SOON, cluster_with, stop_clean};
 use doyen_tests::http::Call;
+use doyen_tests::ports;
+use doyen_tests::running::Fault;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use std::net::Ipv4Addr;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
@@ -23,6 +26,26 @@ pub(super) async fn status(stream: &mut TcpStream) -> u16 {
         .unwrap()
         .unwrap();
     String::from_utf8_lossy(&line[9..]).parse().unwrap()
+}
+
+/// The server is paused, and so accepts none of them.
+#[tokio::test]
+async fn burst_of_connections_is_queued() {
+    let mut ports = ports::free(2).unwrap();
+    let (ui, connect) = (ports[0], ports[1]);
+    let settings = format!("doyen.spark-ui.port = {ui}\ndoyen.connect.port = {connect}");
+    let mut cluster = cluster_with(1, &settings).await;
+    ports.push(cluster.server(0).http_address().port());
+    cluster.fault(0, Fault::Stop).unwrap();
+    for port in ports {
+        for number in 0..1_024 {
+            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port));
+            let stream = tokio::time::timeout(SOON, stream).await;
+            assert!(matches!(stream, Ok(Ok(_))), "{port}: {number}: {stream:?}");
+        }
+    }
+    cluster.fault(0, Fault::Continue).unwrap();
+    stop_clean(cluster, &[]).await;
 }
 
 #[tokio::test]

@@ -35,13 +35,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use doyen_core::identity::Address;
 use doyen_runtime::own_name::listen_addresses;
-use doyen_support::net::dial;
+use doyen_support::net::{dial, port};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use subtle::ConstantTimeEq;
-use tokio::net::TcpListener;
 use tokio_util::io::ReaderStream;
 
 pub(super) const PACKAGE: &str = "package";
@@ -104,7 +103,7 @@ impl Staging {
         };
         let found = dial::look_up(host, port).await;
         let targets = listen_addresses(host, found.map_err(|error| cannot(error.into()))?);
-        let listener = TcpListener::bind(&*targets).await.map_err(cannot)?;
+        let listener = port::listen(&*targets).await.map_err(cannot)?;
         let address = Address::new(host, listener.local_addr().map_err(cannot)?.port());
         let shared = Arc::new(Shared {
             programs_dir,

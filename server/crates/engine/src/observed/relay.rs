@@ -17,6 +17,7 @@ use doyen_runtime::transport::Encryption;
 use doyen_stores::logs::endpoint::{EndpointRecord, endpoint_key};
 use doyen_support::net::dial;
 use doyen_support::net::host::is_loopback;
+use doyen_support::net::port;
 use doyen_support::net::tunnel::{
     self, HANDSHAKE_TIMEOUT, NoUi, Offer, Purpose, Tunnel, TunnelKey,
 };
@@ -98,7 +99,7 @@ impl Relay {
         let ip = self.own_address().await?;
         let mut error = io::Error::from(io::ErrorKind::AddrInUse);
         for port in self.ports.clone() {
-            match TcpListener::bind((ip, port)).await {
+            match port::listen((ip, port)).await {
                 Ok(listener) => return Ok(listener),
                 Err(refusal) => error = refusal,
             }

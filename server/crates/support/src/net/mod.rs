@@ -1,4 +1,4 @@
-//! Outgoing connections, TLS, host names, the HTTP client, and tunnels to drivers.
+//! Outgoing connections, listening ports, TLS, host names, the HTTP client, and tunnels to drivers.
 
 #[cfg(feature = "server")]
 pub mod client;
@@ -6,6 +6,7 @@ pub mod dial;
 #[cfg(feature = "server")]
 pub mod download;
 pub mod host;
+pub mod port;
 #[cfg(feature = "server")]
 pub mod request;
 #[cfg(any(test, feature = "testing"))]
