@@ -66,8 +66,10 @@
 //!   because the members of one change come or go one by one.
 //! - A member counts as connected until its heartbeat is overdue, also after a pause (S5) or a brief
 //!   heal. So an announcement that leaves its reader out holds until its writer is heard again.
-//!   Only neighbours must send heartbeats, so it also expires when the reader's side has been unchanged
-//!   for twice `unreachable-after` without a pause, before or after the read.
+//!   Only neighbours must send heartbeats, so it also expires twice `unreachable-after` after the reader's
+//!   last pause or change of side before the read. Until then, each pause starts that time again.
+//! - A reader does not know how old an announcement is. One that is read late, after a store outage, also
+//!   counts for a later partition. And a reader that is connected to all members does not answer.
 
 use super::contest::{Contest, Rank, Side};
 use crate::cluster::reachability::connectivity::Peers;

@@ -12,14 +12,14 @@
 //! cluster.
 //!
 //! **F4** If the record exists and the holder's store heartbeat has stalled, any server may bootstrap
-//! again. A member's offer of admission prevents that for `unreachable-after`, but not beyond the
-//! longer stall below. One transaction writes the next generation (same id and secret), takes the
-//! singleton (next epoch) and advances the store heartbeat. † It is guarded by `cluster`, `singleton`
-//! and `pulse`.
+//! again. A member's offer of admission prevents that until contacts have gone unanswered for
+//! `unreachable-after`, but not beyond the longer stall below. One transaction writes the next
+//! generation (same id and secret), takes the singleton (next epoch) and advances the store heartbeat.
+//! † It is guarded by `cluster`, `singleton` and `pulse`.
 //!
 //! | the members | the stall lasts | the next roster has |
 //! | --- | --- | --- |
-//! | each seems dead, or has answered the last contact that it lacks the store | `rebootstrap-after` (10 s) | the members and the writer |
+//! | each seems dead, or has answered the last contact that it lacks the store; and the roster has room for the writer | `rebootstrap-after` (10 s) | the members and the writer |
 //! | any other | as long as a member waits before it downs others (27 s) | only the writer |
 //!
 //! A member seems dead if its address refuses connections, or has another incarnation. In the first
@@ -29,8 +29,9 @@
 //! `candidate-delay` for each earlier seed node that it is connected to, up to five.
 //!
 //! The longer stall counts from the last answer of a member that has then fallen silent, if that is
-//! later than the last store heartbeat. So the outages of a member do not add up, unless it has not
-//! answered between them, or each is shorter than three seconds.
+//! later than the last store heartbeat. For one that has then lost the store, it counts from
+//! `unreachable-after` before its last offer. So the outages of a member do not add up, unless it has
+//! not answered between them, or each is shorter than three seconds.
 //!
 //! Only time in which the store responded counts, since an outage also stops the store heartbeat.
 //! An outage suspends the wait without restarting it. After the outage, the holder gets
