@@ -141,11 +141,11 @@ fn readme(verb: &str, user: &User) -> (Vec<String>, String) {
     (
         command.split(' ').skip(2).map(str::to_owned).collect(),
         output
+            .replace("/home/ann/.local", user.path(".local").to_str().unwrap())
             .replace(
                 "/home/ann/doyen-venv/bin/doyen",
                 find_doyen().to_str().unwrap(),
-            )
-            .replace("/home/ann", user.home.path().to_str().unwrap()),
+            ),
     )
 }
 
