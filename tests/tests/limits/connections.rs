@@ -32,7 +32,8 @@ pub(super) async fn status(stream: &mut TcpStream) -> u16 {
 #[tokio::test]
 async fn burst_of_connections_is_queued() {
     let mut ports = ports::free(2).unwrap();
-    let (ui, connect) = (ports[0], ports[1]);
+    let ui = ports[0];
+    let connect = ports[1];
     let settings = format!("doyen.spark-ui.port = {ui}\ndoyen.connect.port = {connect}");
     let mut cluster = cluster_with(1, &settings).await;
     ports.push(cluster.server(0).http_address().port());
