@@ -121,8 +121,11 @@ fn libraries(packaging: &Packaging<'_>, tree: &Tree) -> Result<String> {
     let source = "Source: doyen\n\nPackage: doyen\nArchitecture: any\n";
     fs::write(packaging.scratch.join("debian/control"), source)?;
     let programs = PROGRAMS.map(|name| tree.root().join("usr/bin").join(name));
+    let triplet = run(Command::new("dpkg-architecture").arg("-qDEB_HOST_MULTIARCH"))?;
+    // A GCC that is not Debian's may put its own libgcc_s first, which no package has.
+    let packaged = format!("-l/lib/{}", triplet.trim());
     let mut command = Command::new("dpkg-shlibdeps");
-    command.arg("-O").args(programs);
+    command.args(["-O", &packaged]).args(programs);
     let printed = run(command.current_dir(packaging.scratch))?;
     let found = printed.trim().strip_prefix("shlibs:Depends=");
     let unexpected = || format!("dpkg-shlibdeps names no library: {printed}");
