@@ -69,9 +69,9 @@ async fn run(cluster: &Cluster, folder: &Path, start: Start, seed: u64) -> Resul
     same("standard output", &output.stdout, expected.as_bytes())
 }
 
-#[needs(Heavy, Spark, Jdk)]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_writes_arrive_in_200_runs() {
+/// Fifty runs, with the seeds from `first` on. The warm ones follow each other, and on busy cores a
+/// JVM can take two minutes to warm up, so one test has only three.
+async fn large_writes_arrive(first: u64) {
     let python = Need::Spark.python();
     let job_api = JobApi::without_archive(find_doyen(), &python).unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -96,16 +96,40 @@ async fn large_writes_arrive_in_200_runs() {
         .unwrap();
     let _busy = Spinners::start(2).unwrap();
     let runs = async |start, seeds: Range<u64>| {
-        for seed in seeds {
+        for seed in seeds.map(|seed| first + seed) {
             let outcome = run(&cluster, folder.path(), start, seed).await;
             outcome.unwrap_or_else(|error| panic!("{start:?}, seed {seed}: {error:#}"));
         }
     };
     tokio::join!(
-        runs(Start::Shared, 0..70),
-        runs(Start::Shared, 70..140),
-        runs(Start::Cold, 140..188),
-        runs(Start::Warm, 188..200)
+        runs(Start::Shared, 0..18),
+        runs(Start::Shared, 18..35),
+        runs(Start::Cold, 35..47),
+        runs(Start::Warm, 47..50)
     );
     cluster.stop_all().await.unwrap();
+}
+
+#[needs(Heavy, Spark, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_writes_from_seed_0_on_busy_cores() {
+    large_writes_arrive(0).await;
+}
+
+#[needs(Heavy, Spark, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_writes_from_seed_50_on_busy_cores() {
+    large_writes_arrive(50).await;
+}
+
+#[needs(Heavy, Spark, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_writes_from_seed_100_on_busy_cores() {
+    large_writes_arrive(100).await;
+}
+
+#[needs(Heavy, Spark, Jdk)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_writes_from_seed_150_on_busy_cores() {
+    large_writes_arrive(150).await;
 }
