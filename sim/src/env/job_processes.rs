@@ -23,6 +23,9 @@ const TERM_TO_KILL: Duration = Duration::from_secs(2);
 /// The keeper's grace for children of a dead driver.
 const KEEPER_GRACE: Duration = Duration::from_millis(1_500);
 
+/// The error message of a job that its schedule tells to fail.
+pub(crate) const TOLD_TO_FAIL: &str = "told to fail";
+
 /// The main class of a job that fails its validation.
 pub(super) const INVALID: &str = "invalid";
 
@@ -310,7 +313,7 @@ impl<X: Executor, S: Sink> Env<X, S> {
             return;
         };
         let report = if running.fails {
-            let error = JobError::new("java.lang.RuntimeException", "told to fail");
+            let error = JobError::new("java.lang.RuntimeException", TOLD_TO_FAIL);
             EffectReport::JobFailed { job, error }
         } else {
             let result = match self.finish_query(id, &job) {

@@ -1,7 +1,8 @@
 //! `harmless_load`: load alone moves no singleton, and ends or restarts no context.
 //!
-//! Assumes that no fault has begun. Rule A6.
+//! Assumes that no fault has begun. A job that is told to fail may end its context. Rule A6.
 
+use crate::env::job_processes::TOLD_TO_FAIL;
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::load::has_had_fault;
@@ -10,11 +11,9 @@ use crate::oracle::support::report::violation;
 use crate::oracle::{CheckResult, Oracle};
 use crate::trace::observation::Observation;
 use doyen_core::records::context::{ContextRecord, ContextState};
-use doyen_core::records::job::JobError;
 use doyen_core::time::Time;
 
 const NAME: &str = "harmless_load";
-const FAILED: [ContextState; 2] = [ContextState::Restarting, ContextState::Error];
 
 /// The oracle `harmless_load`.
 #[derive(Debug, Default)]
@@ -52,8 +51,14 @@ impl Oracle for HarmlessLoad {
     }
 }
 
-/// A spare refuses to start warm only where the schedule says so, which is a fault.
+/// A spare refuses to start warm, and a job fails in this way, only where the schedule says so.
 fn has_failed(context: &ContextRecord) -> bool {
-    let error = context.error.as_ref();
-    FAILED.contains(&context.state) && !error.is_some_and(JobError::is_refusal_of_spare)
+    let cause = match (&context.error, context.state) {
+        (Some(error), _) if error.is_refusal_of_spare() => return false,
+        (Some(error), ContextState::Error) => error.message.clone(),
+        (None, ContextState::Error) => return true,
+        (_, ContextState::Restarting) => context.restarts().cause,
+        _ => return false,
+    };
+    !cause.contains(TOLD_TO_FAIL)
 }

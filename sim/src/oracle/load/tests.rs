@@ -5,11 +5,15 @@ use super::goodput_recovery::GoodputRecovery;
 use super::harmless_distance::HarmlessDistance;
 use super::harmless_load::HarmlessLoad;
 use super::sustained_goodput::SustainedGoodput;
+use crate::env::job_processes::TOLD_TO_FAIL;
 use crate::oracle::Oracle;
-use crate::oracle::support::history::{History, server};
+use crate::oracle::support::history::{History, context_record, layout, server};
 use crate::schedule::load::{Load, LoadRequest};
 use crate::schedule::model::{At, FaultKind};
 use crate::trace::observation::{LoadOutcome, TaskObservation};
+use doyen_core::records::context::ContextState;
+use doyen_core::records::job::JobError;
+use doyen_core::store::encode;
 use std::time::Duration;
 
 /// One user submits at this rate to a site that must serve 20 a second. Fault 0 is a store outage.
@@ -119,6 +123,21 @@ fn singleton_moves_only_after_fault() {
         .fault(0, true, &[1, 2, 3])
         .claims(&server(3, 1), &server(3, 1));
     assert_eq!(history.verdict(), Ok(()));
+}
+
+#[test]
+fn context_fails_only_by_a_job_that_is_told_to() {
+    let ends_with = |message: &str| {
+        let mut history = loaded(HarmlessLoad, 100);
+        let mut record = context_record("c", ContextState::Error, None);
+        record.error = Some(JobError::new("", format!("Job j failed: {message}")));
+        let key = layout().context(&record.id);
+        let transaction = history.fenced().create(key, encode(&record));
+        history.writes(&server(1, 1), &transaction);
+        history
+    };
+    assert_eq!(ends_with(TOLD_TO_FAIL).verdict(), Ok(()));
+    assert_eq!(ends_with("timed out").fails(), "harmless_load/context");
 }
 
 /// The store carries 100 requests a second, and the context has 128 slots.
