@@ -25,13 +25,15 @@ const KEEPER_GRACE: Duration = Duration::from_millis(1_500);
 
 /// The error message of a job that its schedule tells to fail.
 pub(crate) const TOLD_TO_FAIL: &str = "told to fail";
+/// The same for one that fails its validation.
+pub(crate) const TOLD_TO_BE_INVALID: &str = "told to be invalid";
 
 /// The main class of a job that fails its validation.
 pub(super) const INVALID: &str = "invalid";
 
 /// The engine's report of such a job.
 fn refused(job: JobId) -> EffectReport {
-    let error = JobError::new("doyen.ValidationFailed", "told to be invalid");
+    let error = JobError::new("doyen.ValidationFailed", TOLD_TO_BE_INVALID);
     let refusal = JobRefusal::ValidationFailed { error };
     EffectReport::JobRefused { job, refusal }
 }

@@ -70,7 +70,7 @@ async fn run(cluster: &Cluster, folder: &Path, start: Start, seed: u64) -> Resul
 }
 
 /// Fifty runs, with the seeds from `first` on. The warm ones follow each other, and on busy cores a
-/// JVM can take two minutes to warm up, so one test has only three.
+/// JVM can take two minutes to warm up, so each test has only three of them.
 async fn large_writes_arrive(first: u64) {
     let python = Need::Spark.python();
     let job_api = JobApi::without_archive(find_doyen(), &python).unwrap();

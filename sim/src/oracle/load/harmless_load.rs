@@ -1,8 +1,9 @@
 //! `harmless_load`: load alone moves no singleton, and ends or restarts no context.
 //!
-//! Assumes that no fault has begun. A job that is told to fail may end its context. Rule A6.
+//! Assumes that no fault has begun. A job that is told to fail may end or restart its context.
+//! Rule A6.
 
-use crate::env::job_processes::TOLD_TO_FAIL;
+use crate::env::job_processes::{TOLD_TO_BE_INVALID, TOLD_TO_FAIL};
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;
 use crate::oracle::support::load::has_had_fault;
@@ -51,7 +52,7 @@ impl Oracle for HarmlessLoad {
     }
 }
 
-/// A spare refuses to start warm, and a job fails in this way, only where the schedule says so.
+/// A spare's refusal and a job that is told to fail come from the schedule, not from load.
 fn has_failed(context: &ContextRecord) -> bool {
     let cause = match (&context.error, context.state) {
         (Some(error), _) if error.is_refusal_of_spare() => return false,
@@ -60,5 +61,5 @@ fn has_failed(context: &ContextRecord) -> bool {
         (_, ContextState::Restarting) => context.restarts().cause,
         _ => return false,
     };
-    !cause.contains(TOLD_TO_FAIL)
+    !cause.contains(TOLD_TO_FAIL) && !cause.contains(TOLD_TO_BE_INVALID)
 }
