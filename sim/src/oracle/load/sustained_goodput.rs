@@ -3,7 +3,8 @@
 //! Assumes that no fault has begun, and that the loads begin after the cluster has formed. Rules A1, A2.
 //!
 //! It allows twelve store operations for a request, the workload's included. With quotas it expects
-//! half of that goodput while a flood sets in.
+//! half of that goodput while a flood sets in. Before a distant store, jobs whose clients hang up take
+//! their share of a context's slots.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;

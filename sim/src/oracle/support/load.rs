@@ -93,6 +93,20 @@ impl LoadHistory {
         self.loads.iter().map(|load| u64::from(load.rate)).sum()
     }
 
+    /// The jobs in a second whose clients are promised nothing, and that compete at the time
+    /// `began` for the slots of a load that `is_judged`.
+    fn impatient_jobs(&self, began: Duration, is_judged: impl Fn(&&Load) -> bool) -> u64 {
+        let jobs = || self.loads.iter().filter(|it| it.ask == LoadRequest::Submit);
+        let competes = |load: &&Load| {
+            let mut judged = jobs().filter(&is_judged);
+            self.patience(load) < TIMEOUT_MIN
+                && (load.at.duration()..load.until.duration()).contains(&began)
+                && judged.any(|other| other.context == load.context)
+        };
+        let rates = jobs().filter(competes).map(|load| u64::from(load.rate));
+        rates.sum()
+    }
+
     /// Describes the goodput of the window that ends `at`, if that is too low. Windows that begin
     /// before `from` are not judged. Each context has so many job `slots`.
     pub(crate) fn shortfall(&self, slots: u32, from: Time, at: Time) -> Option<String> {
@@ -138,7 +152,10 @@ impl LoadHistory {
             .any(|load| load.ask == LoadRequest::Submit)
         {
             let jobs = distance::rate_through(slots, self.round_trip);
-            promised = promised.min(jobs.saturating_mul(WINDOW_SECONDS));
+            // A job keeps its slot when its client has hung up, and its result is served to nobody.
+            let unheard = self.impatient_jobs(began, runs);
+            let heard = jobs.saturating_mul(WINDOW_SECONDS * offered) / (offered + unheard).max(1);
+            promised = promised.min(heard);
         }
         // Servers admit a burst before their limits adapt (A1). With quotas each of its requests first
         // reads their records (Q4), so much of the store's work is for answers after this window.
