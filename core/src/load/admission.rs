@@ -70,6 +70,9 @@ const SEAT_ROUND_TRIPS: u32 = 8;
 const PACE_ROUND_TRIPS: u32 = 4;
 /// The limit grows from its initial value to its maximum within so many.
 const GRACE_ROUND_TRIPS: u32 = 12;
+/// A load that needs half of the most seats is served at any distance. This is a quarter more,
+/// because a queue shows its rate only roughly.
+const MODEST_SEATS: u128 = MAX as u128 / 2 * 5 / 4;
 /// A request needs some time to reach the store, however fast that is.
 const SEAT_TIME_MIN: Duration = Duration::from_millis(10);
 /// Seats beyond the limit, for flows that hold less than an equal share. Flows that stop work may
@@ -323,11 +326,9 @@ impl Admission {
             .is_some_and(|at| now.since(at) < OVERLOADED_FOR)
     }
 
-    /// How much later the idle store responds than one that is near.
-    fn distance(&self) -> Duration {
-        self.limit
-            .distance()
-            .saturating_sub(self.target().near() / 2)
+    /// How much longer a round trip is than that to a store that is near.
+    fn beyond_near(&self, round_trip: Duration) -> Duration {
+        round_trip.saturating_sub(self.target().near() / 2)
     }
 
     /// Spreads a queue's admissions over some round trips. Together they would make a distant store
@@ -335,15 +336,22 @@ impl Admission {
     fn pace(&mut self, now: Time) {
         let seats = u32::try_from(self.limit.get()).unwrap_or(u32::MAX);
         let from = self.paced_until.clamp(now.before(CHECK_INTERVAL), now);
-        self.paced_until = from.after(self.distance() * PACE_ROUND_TRIPS / seats);
+        let distance = self.beyond_near(self.limit.distance());
+        self.paced_until = from.after(distance * PACE_ROUND_TRIPS / seats);
     }
 
     /// The time that the limit needs to open for a distant store. It does not count as a wait.
-    fn grace(&self, now: Time) -> Duration {
+    fn grace(&self, now: Time, flow: &Flow) -> Duration {
         if self.is_overloaded(now) || self.limit.is_store_full(now) {
             return Duration::ZERO;
         }
-        self.limit.distance().min(self.distance() * 2) * GRACE_ROUND_TRIPS
+        let mut round_trip = self.limit.distance();
+        // The baseline follows a longer distance only when a queue has formed, and a shorter one
+        // before that queue has drained.
+        if is_modest(now, flow) {
+            round_trip = round_trip.max(flow.slowest_response());
+        }
+        round_trip.min(self.beyond_near(round_trip) * 2) * GRACE_ROUND_TRIPS
     }
 
     /// Whether a flow's queue has another cause than its demand (A10).
@@ -351,8 +359,7 @@ impl Admission {
         let recent = self.throughput.get(&class);
         let is_usual = recent.is_some_and(|recent| flow.has_usual_rate(now, recent));
         let is_recovering = now < self.recovering_until && !self.is_overloaded(now);
-        let seat_time = self.store.smoothed().saturating_mul(SEAT_ROUND_TRIPS);
-        let fits_seats = flow.arrivals_in(seat_time, now) <= MAX as u128;
+        let fits_seats = seats_needed(now, flow, self.store.smoothed()) <= MAX as u128;
         // Clients hang up before a late store as they do before a full one.
         let may_wait = match flow.hung_up {
             None => is_usual || is_recovering,
@@ -439,8 +446,9 @@ impl Admission {
             return (key.0 == Class::Read).then_some(Refusal::StoreUnavailable);
         }
         let wait_max = self.wait_max();
-        let grace = self.grace(now);
-        let is_stalled = self.is_stalled(now, key.0, self.flows.get(key)?);
+        let flow = self.flows.get(key)?;
+        let grace = self.grace(now, flow);
+        let is_stalled = self.is_stalled(now, key.0, flow);
         // Only the time in which the store responded counts: its silence may become an outage.
         let now = self.store.silent_since().unwrap_or(now);
         let flow = self.flows.get_mut(key)?;
@@ -492,7 +500,6 @@ impl Admission {
     fn check_timeouts(&mut self, now: Time) {
         let is_outage = self.is_outage(now);
         let wait_max = self.wait_max();
-        let timeout = (wait_max * 2 + self.grace(now)).min(self.outage_timeout);
         let responded = self.store.silent_since().unwrap_or(now);
         let mut expired = Vec::new();
         let mut flows = std::mem::take(&mut self.flows);
@@ -501,9 +508,13 @@ impl Admission {
                 flow.defer();
             }
             let is_stalled = self.is_stalled(now, *class, flow);
-            if is_stalled && flow.delay(now) >= wait_max / 4 {
+            flow.note_response_time(self.store.smoothed().max(self.limit.distance()));
+            let grace = self.grace(now, flow);
+            let may_be_distance = !grace.is_zero() && is_modest(now, flow);
+            if (is_stalled || may_be_distance) && flow.delay(now) >= wait_max / 4 {
                 self.limit.probe(now);
             }
+            let timeout = (wait_max * 2 + grace).min(self.outage_timeout);
             let timeout = match is_stalled {
                 true => (timeout * STALL_FACTOR).min(self.outage_timeout),
                 false => timeout,
@@ -580,6 +591,16 @@ impl Admission {
         }
         result
     }
+}
+
+/// The seats that would carry a flow's arrivals at this response time of the store.
+fn seats_needed(now: Time, flow: &Flow, response_time: Duration) -> u128 {
+    flow.arrivals_in(response_time.saturating_mul(SEAT_ROUND_TRIPS), now)
+}
+
+/// Whether the seats could carry a flow if the delay that its queue has seen were all distance.
+fn is_modest(now: Time, flow: &Flow) -> bool {
+    seats_needed(now, flow, flow.slowest_response()) <= MODEST_SEATS
 }
 
 #[cfg(debug_assertions)]

@@ -55,6 +55,8 @@ pub(super) struct Flow {
     last_queued: Time,
     /// When `queue` was last empty.
     queued_since: Time,
+    /// The store's longest response time since then.
+    slowest_response: Duration,
 }
 
 impl Flow {
@@ -66,6 +68,7 @@ impl Flow {
         self.last_queued = now;
         if self.queue.is_empty() {
             self.queued_since = now;
+            self.slowest_response = Duration::ZERO;
         }
         self.queue.push_back(Waiter {
             id,
@@ -129,6 +132,15 @@ impl Flow {
     pub(super) fn delay(&self, now: Time) -> Duration {
         let oldest = self.queue.front();
         oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.arrived))
+    }
+
+    pub(super) fn note_response_time(&mut self, took: Duration) {
+        self.slowest_response = self.slowest_response.max(took);
+    }
+
+    /// The store's longest response time while its present queue has stood.
+    pub(super) const fn slowest_response(&self) -> Duration {
+        self.slowest_response
     }
 
     /// For how long its present queue has been losing clients.

@@ -121,6 +121,8 @@ struct Round {
 struct Decrease {
     limit_before: usize,
     took_max: Duration,
+    /// The baselines of reads and of commits at the first of them.
+    baselines: [Duration; 2],
 }
 
 /// What a round has shown, for the worse kind of operation.
@@ -129,6 +131,8 @@ struct Verdict {
     signal: Signal,
     took: Estimate,
     has_baseline_risen: bool,
+    /// The signal by the baselines of [`Decrease`], or by those from before the round.
+    former_signal: Signal,
 }
 
 impl Default for Limit {
@@ -222,6 +226,7 @@ impl Limit {
             self.decrease.get_or_insert(Decrease {
                 limit_before: value,
                 took_max: verdict.took.min,
+                baselines: [self.reads.get(), self.commits.get()],
             });
         }
         self.value = next.clamp(self.min(target), MAX);
@@ -260,10 +265,12 @@ impl Limit {
             verdict.signal = Signal::Late;
             verdict.took.min = Duration::MAX;
         }
-        for baseline in [&mut self.reads, &mut self.commits] {
+        for (kind, baseline) in [&mut self.reads, &mut self.commits].into_iter().enumerate() {
             let before = baseline.get();
+            let former = self.decrease.map_or(before, |first| first.baselines[kind]);
             if let Some(took) = baseline.end_round(now, self.round.in_use, proof) {
                 verdict.signal = verdict.signal.max(target.judge(took.min, baseline.get()));
+                verdict.former_signal = verdict.former_signal.max(target.judge(took.min, former));
                 verdict.took.min = verdict.took.min.max(took.min);
                 verdict.took.max = verdict.took.max.max(took.max);
                 verdict.has_baseline_risen |= baseline.get() > before;
@@ -277,16 +284,18 @@ impl Limit {
         let Some(mut decrease) = self.decrease.take() else {
             return;
         };
+        // Responses also become shorter when a distance has grown and then falls part of the way.
+        let is_distance = verdict.former_signal >= Signal::Late && !self.is_congested(now);
         if verdict.signal >= Signal::Late {
             decrease.took_max = decrease.took_max.max(verdict.took.min);
             self.decrease = Some(decrease);
-        } else if verdict.took.max < decrease.took_max / 8 * 7 {
+        } else if verdict.took.max < decrease.took_max / 8 * 7 && !is_distance {
             self.effective_decreases = match self.is_congested(now) {
                 true => self.effective_decreases.saturating_add(1),
                 false => 1,
             };
             self.congested_until = now.after(self.round_time(target) * CONGESTED_ROUNDS);
-        } else if verdict.has_baseline_risen {
+        } else if verdict.has_baseline_risen || is_distance {
             self.value = decrease.limit_before;
             self.congested_until = now;
         }

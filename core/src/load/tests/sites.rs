@@ -52,6 +52,30 @@ fn distant_store_serves_all() {
     }
 }
 
+/// No usual rate is known yet, and the fall of the distance looks like the effect of a decrease.
+#[test]
+fn distance_changes_as_load_begins() {
+    for (before, peak, after) in [
+        (150, 620, 620),
+        (150, 620, 420),
+        (240, 540, 400),
+        (10, 670, 200),
+    ] {
+        for (begins, lasts) in [(400, 3_000), (400, 4_500), (1_500, 3_000), (2_500, 4_500)] {
+            let at = |from, distance| Phase {
+                distance,
+                ..near(from, 20, 80)
+            };
+            let phases = [
+                at(0, before),
+                at(BEGIN + begins, peak),
+                at(BEGIN + begins + lasts, after),
+            ];
+            check(&phases, PATIENT, |counts| counts.served == counts.sent);
+        }
+    }
+}
+
 #[test]
 fn a_stall_refuses_nothing() {
     let phases = [
