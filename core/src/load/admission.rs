@@ -149,6 +149,8 @@ pub struct Admission {
     /// Counts arrivals and admissions.
     sequence: u64,
     checked: Time,
+    /// The store's highest average response time, or baseline, since no request waited.
+    slowest_response: Duration,
     /// When the next waiting request may be admitted to a distant store.
     paced_until: Time,
     /// Until when a queue may be the backlog of an interruption.
@@ -183,6 +185,7 @@ impl Admission {
             reserve_taken: 0,
             sequence: 0,
             checked: Time::ZERO,
+            slowest_response: Duration::ZERO,
             paced_until: Time::ZERO,
             recovering_until: Time::ZERO,
             epoch: None,
@@ -340,18 +343,25 @@ impl Admission {
         self.paced_until = from.after(distance * PACE_ROUND_TRIPS / seats);
     }
 
-    /// The time that the limit needs to open for a distant store. It does not count as a wait.
-    fn grace(&self, now: Time, flow: &Flow) -> Duration {
+    /// The distance that the present queues may stem from, or zero if they show a flood even at that
+    /// distance. The baseline follows a longer distance only when a queue has formed, and a shorter
+    /// one before that queue has drained.
+    fn suspected_distance(&self, now: Time) -> Duration {
+        let seat_time = self.slowest_response.saturating_mul(SEAT_ROUND_TRIPS);
+        let delay = self.status(now).delay.as_millis().max(1);
+        match self.waiting.len() as u128 * seat_time.as_millis() / delay {
+            ..=MODEST_SEATS => self.slowest_response,
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// The time that the limit needs to open for a store at this distance. It does not count as a
+    /// wait.
+    fn grace(&self, now: Time, distance: Duration) -> Duration {
         if self.is_overloaded(now) || self.limit.is_store_full(now) {
             return Duration::ZERO;
         }
-        let mut round_trip = self.limit.distance();
-        // The baseline follows a longer distance only when a queue has formed, and a shorter one
-        // before that queue has drained.
-        if is_modest(now, flow) {
-            round_trip = round_trip.max(flow.slowest_response());
-        }
-        round_trip.min(self.beyond_near(round_trip) * 2) * GRACE_ROUND_TRIPS
+        distance.min(self.beyond_near(distance) * 2) * GRACE_ROUND_TRIPS
     }
 
     /// Whether a flow's queue has another cause than its demand (A10).
@@ -359,7 +369,8 @@ impl Admission {
         let recent = self.throughput.get(&class);
         let is_usual = recent.is_some_and(|recent| flow.has_usual_rate(now, recent));
         let is_recovering = now < self.recovering_until && !self.is_overloaded(now);
-        let fits_seats = seats_needed(now, flow, self.store.smoothed()) <= MAX as u128;
+        let seat_time = self.store.smoothed().saturating_mul(SEAT_ROUND_TRIPS);
+        let fits_seats = flow.arrivals_in(seat_time, now) <= MAX as u128;
         // Clients hang up before a late store as they do before a full one.
         let may_wait = match flow.hung_up {
             None => is_usual || is_recovering,
@@ -447,7 +458,11 @@ impl Admission {
         }
         let wait_max = self.wait_max();
         let flow = self.flows.get(key)?;
-        let grace = self.grace(now, flow);
+        let mut distance = self.limit.distance();
+        if flow.has_patient_clients() {
+            distance = distance.max(self.suspected_distance(now));
+        }
+        let grace = self.grace(now, distance);
         let is_stalled = self.is_stalled(now, key.0, flow);
         // Only the time in which the store responded counts: its silence may become an outage.
         let now = self.store.silent_since().unwrap_or(now);
@@ -477,6 +492,9 @@ impl Admission {
     }
 
     fn enqueue(&mut self, now: Time, id: EntryId, key: FlowKey) {
+        if self.waiting.is_empty() {
+            self.slowest_response = Duration::ZERO;
+        }
         let flow = self.flows.entry(key.clone()).or_default();
         if flow.waiting() == 0 {
             flow.turn = self.sequence;
@@ -500,6 +518,10 @@ impl Admission {
     fn check_timeouts(&mut self, now: Time) {
         let is_outage = self.is_outage(now);
         let wait_max = self.wait_max();
+        let response_time = self.store.smoothed().max(self.limit.distance());
+        self.slowest_response = self.slowest_response.max(response_time);
+        let grace = self.grace(now, self.limit.distance());
+        let suspected_grace = self.grace(now, self.suspected_distance(now));
         let responded = self.store.silent_since().unwrap_or(now);
         let mut expired = Vec::new();
         let mut flows = std::mem::take(&mut self.flows);
@@ -508,13 +530,14 @@ impl Admission {
                 flow.defer();
             }
             let is_stalled = self.is_stalled(now, *class, flow);
-            flow.note_response_time(self.store.smoothed().max(self.limit.distance()));
-            let grace = self.grace(now, flow);
-            let may_be_distance = !grace.is_zero() && is_modest(now, flow);
-            if (is_stalled || may_be_distance) && flow.delay(now) >= wait_max / 4 {
+            let doubt = match flow.has_patient_clients() {
+                true => suspected_grace,
+                false => Duration::ZERO,
+            };
+            if (is_stalled || !doubt.is_zero()) && flow.delay(now) >= wait_max / 4 {
                 self.limit.probe(now);
             }
-            let timeout = (wait_max * 2 + grace).min(self.outage_timeout);
+            let timeout = (wait_max * 2 + grace.max(doubt)).min(self.outage_timeout);
             let timeout = match is_stalled {
                 true => (timeout * STALL_FACTOR).min(self.outage_timeout),
                 false => timeout,
@@ -591,16 +614,6 @@ impl Admission {
         }
         result
     }
-}
-
-/// The seats that would carry a flow's arrivals at this response time of the store.
-fn seats_needed(now: Time, flow: &Flow, response_time: Duration) -> u128 {
-    flow.arrivals_in(response_time.saturating_mul(SEAT_ROUND_TRIPS), now)
-}
-
-/// Whether the seats could carry a flow if the delay that its queue has seen were all distance.
-fn is_modest(now: Time, flow: &Flow) -> bool {
-    seats_needed(now, flow, flow.slowest_response()) <= MODEST_SEATS
 }
 
 #[cfg(debug_assertions)]

@@ -13,7 +13,7 @@
 //! | a level time while what is in use changes eightfold | that is the baseline |
 //! | a level time for 1.6 s while what is in use changes by half, or is at most 4 | that is the baseline |
 //! | a decrease has shortened no response, and the baseline has risen | the decrease is undone |
-//! | after a decrease, responses are on target only by a risen baseline, and the store is not congested | the decrease is undone |
+//! | a decrease has shortened responses of a store that is not congested, but they are on target only by a risen baseline | the decrease is undone if the store was distant before it |
 //! | otherwise, a decrease has shortened responses by an eighth | the store is *congested* for 20 rounds, and a level needs 3.2 s |
 //!
 //! A store is *distant* for a limit if the baseline is above half of its target. Then:
@@ -29,9 +29,10 @@
 //! store is full (A10), the server has just refused a request, or the queue has been losing clients
 //! for twice that time.
 //!
-//! The baseline needs seconds to follow a change of distance. So the longest response time that a
-//! queue has seen counts as the baseline for its waits, if 160 seats would carry its arrivals at that
-//! response time. While its waits are longer, the seats grow as in a stall (A10).
+//! The baseline needs seconds to follow a change of distance. So for these waits, the highest average
+//! response time since no request waited counts as the baseline, and the seats grow as in a stall
+//! (A10). This holds while 160 seats would carry the arrivals of all queues at that response time, and
+//! for a flow until six hang-ups in a row have been those of its oldest request.
 
 use super::limit::MIN;
 use crate::planted::planted;

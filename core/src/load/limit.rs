@@ -286,16 +286,22 @@ impl Limit {
         };
         // Responses also become shorter when a distance has grown and then falls part of the way.
         let is_distance = verdict.former_signal >= Signal::Late && !self.is_congested(now);
+        let has_shortened = verdict.took.max < decrease.took_max / 8 * 7;
+        let was_needless = match has_shortened {
+            // A near store is more likely full, and other processes have kept its queue level.
+            true => decrease.baselines.iter().any(|it| *it > target.near() / 2),
+            false => verdict.has_baseline_risen || is_distance,
+        };
         if verdict.signal >= Signal::Late {
             decrease.took_max = decrease.took_max.max(verdict.took.min);
             self.decrease = Some(decrease);
-        } else if verdict.took.max < decrease.took_max / 8 * 7 && !is_distance {
+        } else if has_shortened && !is_distance {
             self.effective_decreases = match self.is_congested(now) {
                 true => self.effective_decreases.saturating_add(1),
                 false => 1,
             };
             self.congested_until = now.after(self.round_time(target) * CONGESTED_ROUNDS);
-        } else if verdict.has_baseline_risen || is_distance {
+        } else if was_needless {
             self.value = decrease.limit_before;
             self.congested_until = now;
         }

@@ -76,6 +76,16 @@ fn distance_changes_as_load_begins() {
     }
 }
 
+/// Several servers keep the queue of such a store level, which looks like distance.
+#[test]
+fn mild_flood_on_a_tiny_store_is_no_distance() {
+    for seed in 0..8 {
+        let counts = Site::run(3, &[near(0, 25, 12)], &[5_000], seed);
+        let carried = 12 * (END - BEGIN) / 1_000;
+        assert!(counts.served >= carried * 3 / 4, "{seed}: {counts:?}");
+    }
+}
+
 #[test]
 fn a_stall_refuses_nothing() {
     let phases = [
