@@ -2,7 +2,7 @@
 //!
 //! It has three seconds after a fault of the store. After other faults, membership must converge
 //! first. Assumes that a server is running: one that left or crashed may stay down until the faults
-//! end. Rules A5 to A7.
+//! end. It expects the goodput of `sustained_goodput`. Rules A5 to A7.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;

@@ -4,7 +4,7 @@
 //!
 //! It allows twelve store operations for a request, the workload's included. With quotas it expects
 //! half of that goodput while a flood sets in. Before a distant store, jobs whose clients hang up take
-//! their share of a context's slots.
+//! their share of a context's slots, and another user's at most an equal one.
 
 use crate::oracle::support::facts::Facts;
 use crate::oracle::support::kinds;

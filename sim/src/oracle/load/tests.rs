@@ -190,15 +190,25 @@ fn goodput_is_promised_at_a_distance() {
 
 #[test]
 fn impatient_jobs_take_their_share_of_slots() {
-    for (context, rate, is_enough) in [("c", 5, true), ("c", 4, false), ("other", 9, false)] {
+    for (context, flood, rate, is_enough) in [
+        ("c", None, 5, true),
+        ("c", None, 4, false),
+        ("other", None, 9, false),
+        ("c", Some(10_000), 5, true),
+        ("c", Some(10_000), 4, false),
+    ] {
         // The slots carry ten jobs a second.
         let mut history = distant(SustainedGoodput, 100, 400);
         history.facts.limits.jobs_per_context = 32;
-        let impatient = Load {
+        let mut impatient = Load {
             context: context.into(),
             timeout: At::from_secs(1),
             ..history.facts.load.loads[0].clone()
         };
+        if let Some(flood) = flood {
+            impatient.user = "another".into();
+            impatient.rate = flood;
+        }
         history.facts.load.loads.push(impatient);
         serve(&mut history, rate, 20);
         assert_eq!(history.verdict().is_ok(), is_enough, "{rate}, {context}");

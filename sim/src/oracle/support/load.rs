@@ -94,17 +94,24 @@ impl LoadHistory {
     }
 
     /// The jobs in a second whose clients are promised nothing, and that compete at the time
-    /// `began` for the slots of a load that `is_judged`.
+    /// `began` for the slots of a load that `is_judged`. Another user's count for at most as much
+    /// as that load (A3, A8).
     fn impatient_jobs(&self, began: Duration, is_judged: impl Fn(&&Load) -> bool) -> u64 {
         let jobs = || self.loads.iter().filter(|it| it.ask == LoadRequest::Submit);
-        let competes = |load: &&Load| {
-            let mut judged = jobs().filter(&is_judged);
+        let is_impatient = |load: &&Load| {
             self.patience(load) < TIMEOUT_MIN
                 && (load.at.duration()..load.until.duration()).contains(&began)
-                && judged.any(|other| other.context == load.context)
         };
-        let rates = jobs().filter(competes).map(|load| u64::from(load.rate));
-        rates.sum()
+        let competing_rate = |load: &Load| {
+            let judged = jobs().filter(&is_judged);
+            let rivals = judged.filter(|rival| rival.context == load.context);
+            let rates = rivals.map(|rival| match rival.user == load.user {
+                true => load.rate,
+                false => load.rate.min(rival.rate),
+            });
+            rates.max().map_or(0, u64::from)
+        };
+        jobs().filter(is_impatient).map(competing_rate).sum()
     }
 
     /// Describes the goodput of the window that ends `at`, if that is too low. Windows that begin
