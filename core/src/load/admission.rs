@@ -149,7 +149,7 @@ pub struct Admission {
     /// Counts arrivals and admissions.
     sequence: u64,
     checked: Time,
-    /// The store's highest average response time, or baseline, since no request waited.
+    /// The store's highest average response time after a step, since no request waited.
     slowest_response: Duration,
     /// When the next waiting request may be admitted to a distant store.
     paced_until: Time,
@@ -249,7 +249,7 @@ impl Admission {
         if self.store.silence(now) >= self.store_timeout / 2 + self.limit.distance() {
             self.note_interruption(now);
         }
-        self.store.succeeded(now, now.since(sent));
+        self.store.succeeded(now, access, sent);
         self.limit.measure(access, now.since(sent), self.target());
         self.adjust(now);
     }
@@ -458,11 +458,7 @@ impl Admission {
         }
         let wait_max = self.wait_max();
         let flow = self.flows.get(key)?;
-        let mut distance = self.limit.distance();
-        if flow.has_patient_clients() {
-            distance = distance.max(self.suspected_distance(now));
-        }
-        let grace = self.grace(now, distance);
+        let grace = self.grace(now, self.limit.distance().max(self.suspected_distance(now)));
         let is_stalled = self.is_stalled(now, key.0, flow);
         // Only the time in which the store responded counts: its silence may become an outage.
         let now = self.store.silent_since().unwrap_or(now);
@@ -518,10 +514,13 @@ impl Admission {
     fn check_timeouts(&mut self, now: Time) {
         let is_outage = self.is_outage(now);
         let wait_max = self.wait_max();
-        let response_time = self.store.smoothed().max(self.limit.distance());
-        self.slowest_response = self.slowest_response.max(response_time);
-        let grace = self.grace(now, self.limit.distance());
+        if self.store.has_stepped(now) {
+            let response_time = self.store.smoothed().max(self.limit.distance());
+            self.slowest_response = self.slowest_response.max(response_time);
+        }
         let suspected_grace = self.grace(now, self.suspected_distance(now));
+        let grace = self.grace(now, self.limit.distance()).max(suspected_grace);
+        let timeout = (wait_max * 2 + grace).min(self.outage_timeout);
         let responded = self.store.silent_since().unwrap_or(now);
         let mut expired = Vec::new();
         let mut flows = std::mem::take(&mut self.flows);
@@ -530,14 +529,9 @@ impl Admission {
                 flow.defer();
             }
             let is_stalled = self.is_stalled(now, *class, flow);
-            let doubt = match flow.has_patient_clients() {
-                true => suspected_grace,
-                false => Duration::ZERO,
-            };
-            if (is_stalled || !doubt.is_zero()) && flow.delay(now) >= wait_max / 4 {
+            if (is_stalled || !suspected_grace.is_zero()) && flow.delay(now) >= wait_max / 4 {
                 self.limit.probe(now);
             }
-            let timeout = (wait_max * 2 + grace.max(doubt)).min(self.outage_timeout);
             let timeout = match is_stalled {
                 true => (timeout * STALL_FACTOR).min(self.outage_timeout),
                 false => timeout,

@@ -27,12 +27,14 @@
 //! Waiting requests then fill the seats over up to four baselines, not at once. The waits of A4 are
 //! up to twelve baselines longer, so that the limit has time to grow. They are not longer if the
 //! store is full (A10), the server has just refused a request, or the queue has been losing clients
-//! for twice that time.
+//! for twice that time. A request behind more than 256 of its flow may be refused on arrival as before
+//! a near store.
 //!
-//! The baseline needs seconds to follow a change of distance. So for these waits, the highest average
-//! response time since no request waited counts as the baseline, and the seats grow as in a stall
-//! (A10). This holds while 160 seats would carry the arrivals of all queues at that response time, and
-//! for a flow until six hang-ups in a row have been those of its oldest request.
+//! The baseline needs seconds to follow a *step*: a response that is slower than the last of its kind,
+//! by 60 ms more than the time between their operations. So the highest average response time within
+//! 5 s of a step counts as the baseline for these waits, until no request waits, and the seats grow as
+//! in a stall (A10). This holds while 160 seats would carry the waiting requests at that response time,
+//! if they had arrived evenly over the longest wait.
 
 use super::limit::MIN;
 use crate::planted::planted;

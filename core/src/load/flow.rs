@@ -7,8 +7,6 @@ use std::time::Duration;
 
 /// A request behind at most this many others of its flow is never refused on arrival.
 const SHORT_QUEUE: usize = 4;
-/// So many hang-ups in a row at the head of a queue show that none of its clients waits longer.
-const OLDEST_LOST_MAX: usize = 6;
 /// A flow that has had no queue for this long forgets its refusals and hang-ups.
 const FORGET_AFTER: Duration = Duration::from_secs(10);
 
@@ -57,8 +55,6 @@ pub(super) struct Flow {
     last_queued: Time,
     /// When `queue` was last empty.
     queued_since: Time,
-    /// How many of its latest hang-ups in a row were those of the oldest request in `queue`.
-    oldest_lost: usize,
 }
 
 impl Flow {
@@ -70,7 +66,6 @@ impl Flow {
         self.last_queued = now;
         if self.queue.is_empty() {
             self.queued_since = now;
-            self.oldest_lost = 0;
         }
         self.queue.push_back(Waiter {
             id,
@@ -115,10 +110,6 @@ impl Flow {
 
     pub(super) fn remove(&mut self, id: EntryId, now: Time) {
         self.hung_up.get_or_insert(now);
-        self.oldest_lost = match self.queue.front() {
-            Some(oldest) if oldest.id == id => self.oldest_lost.saturating_add(1),
-            _ => 0,
-        };
         for queue in [&mut self.queue, &mut self.deferred] {
             if let Ok(index) = queue.binary_search_by_key(&id, |waiter| waiter.id) {
                 queue.remove(index);
@@ -138,11 +129,6 @@ impl Flow {
     pub(super) fn delay(&self, now: Time) -> Duration {
         let oldest = self.queue.front();
         oldest.map_or(Duration::ZERO, |oldest| now.since(oldest.arrived))
-    }
-
-    /// Whether a longer wait could serve anybody. Otherwise hang-ups set the length of its queue.
-    pub(super) const fn has_patient_clients(&self) -> bool {
-        self.oldest_lost < OLDEST_LOST_MAX
     }
 
     /// For how long its present queue has been losing clients.

@@ -76,6 +76,18 @@ fn distance_changes_as_load_begins() {
     }
 }
 
+#[test]
+fn step_refuses_no_impatient_client() {
+    for patience in [1_300, 2_000] {
+        let at = |from, distance| Phase {
+            distance,
+            ..near(from, 16, 200)
+        };
+        let phases = [at(0, 90), at(BEGIN + 300, 480)];
+        check(&phases, patience, |counts| counts.refused == 0);
+    }
+}
+
 /// Several servers keep the queue of such a store level, which looks like distance.
 #[test]
 fn mild_flood_on_a_tiny_store_is_no_distance() {
