@@ -414,16 +414,16 @@ fn as_settled(
     facts: &Facts,
 ) -> CheckResult {
     let settled = &facts.records.settled;
-    let is_stored = settled.iter().any(|(other, call)| {
-        let is_ours = other == id || (digest.is_some() && call.value.key.as_ref() == digest);
-        let outcome = outcome.clone();
-        is_ours && call.value.progress == CallState::Settled { outcome }
+    let own = settled.get(id).map(|call| &call.value);
+    // A flood settles thousands of operations, so only a key is worth a search.
+    let with_key = digest.into_iter().flat_map(|digest| {
+        let calls = settled.values().map(|call| &call.value);
+        calls.filter(move |call| call.key.as_ref() == Some(digest))
     });
-    let stored = || {
-        settled
-            .get(id)
-            .map(|call| describe::call_state(&call.value.progress))
-    };
+    let is_stored = own.into_iter().chain(with_key).any(
+        |call| matches!(&call.progress, CallState::Settled { outcome: stored } if stored == outcome),
+    );
+    let stored = || own.map(|call| describe::call_state(&call.progress));
     ensure!(
         NAME,
         at,

@@ -3,18 +3,22 @@
 use super::*;
 use crate::oracle::support::history::{History, call_record, job_record, layout, server};
 use doyen_core::identity::ContextId;
-use doyen_core::input::{NewAdhoc, NewJob};
+use doyen_core::input::{NewAdhoc, NewJob, RequestKey};
 use doyen_core::output::StopReason;
 use doyen_core::records::call::CallOperation;
 use doyen_core::records::job::Payload;
 use doyen_core::store::encode;
 
 fn asks(history: &mut History) {
+    asks_with(history, None);
+}
+
+fn asks_with(history: &mut History, key: Option<RequestKey>) {
     let call = NewCall {
         id: CallId::new("c"),
         user: String::new(),
         route: "POST /contexts".into(),
-        key: None,
+        key,
         operation: CallOperation::DeleteContext { name: "c".into() },
         wait: Duration::from_secs(40),
     };
@@ -80,6 +84,31 @@ fn answer_matches_record() {
         answers(&mut history, Answer::Call(reported));
         assert_eq!(history.verdict().is_ok(), good);
         assert!(history.is_settled());
+    }
+}
+
+#[test]
+fn answer_may_be_that_of_the_same_key() {
+    for (asked, stored, good) in [
+        (Some("k"), Some("k"), true),
+        (Some("k"), Some("other"), false),
+        (None, None, false),
+    ] {
+        let mut history = cluster();
+        let key = asked.map(|digest| RequestKey {
+            digest: digest.into(),
+            request: String::new(),
+        });
+        asks_with(&mut history, key);
+        let outcome = CallOutcome::ContextNotFound;
+        let answer = Answer::Call(outcome.clone());
+        let mut earlier = call_record("earlier", CallState::Settled { outcome });
+        earlier.key = stored.map(Into::into);
+        let path = layout().settled(&earlier.id);
+        let settle = history.fenced().create(path, encode(&earlier));
+        history.writes(&server(1, 1), &settle);
+        answers(&mut history, answer);
+        assert_eq!(history.verdict().is_ok(), good, "{asked:?}, {stored:?}");
     }
 }
 
