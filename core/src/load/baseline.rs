@@ -12,6 +12,7 @@
 //! | the first response, or a round that is faster than the baseline | that is the baseline |
 //! | a level time while what is in use changes eightfold | that is the baseline |
 //! | a level time for 1.6 s while what is in use changes by half, or is at most 4 | that is the baseline |
+//! | the baseline of reads is above that of commits | it is theirs too, since a commit takes a round trip |
 //! | a decrease has shortened no response, and the baseline has risen | the decrease is undone |
 //! | a decrease has shortened responses of a store that is not congested, but they are on target only by a risen baseline | the decrease is undone if the store was distant before it |
 //! | otherwise, a decrease has shortened responses by an eighth | the store is *congested* for 20 rounds, and a level needs 3.2 s |
@@ -133,11 +134,13 @@ impl Baseline {
     }
 
     /// Ends a round that began with so much `in_use`. A level becomes the baseline after the time `proof`.
+    /// Only a faster round takes the baseline below `floor`.
     pub(super) fn end_round(
         &mut self,
         now: Time,
         in_use: usize,
         proof: Duration,
+        floor: Duration,
     ) -> Option<Estimate> {
         let round = std::mem::take(&mut self.round);
         self.timeouts = 0;
@@ -154,7 +157,7 @@ impl Baseline {
         if level.is_distance(now, proof) {
             self.value = Some(level.time.get().max(took.min));
         }
-        self.value = self.value.min(Some(took.max));
+        self.value = self.value.max(Some(floor)).min(Some(took.max));
         Some(took)
     }
 

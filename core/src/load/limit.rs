@@ -265,16 +265,19 @@ impl Limit {
             verdict.signal = Signal::Late;
             verdict.took.min = Duration::MAX;
         }
+        // Commits that wait for each other's flush may never be level, so they learn a distance from reads.
+        let mut floor = Duration::ZERO;
         for (kind, baseline) in [&mut self.reads, &mut self.commits].into_iter().enumerate() {
             let before = baseline.get();
             let former = self.decrease.map_or(before, |first| first.baselines[kind]);
-            if let Some(took) = baseline.end_round(now, self.round.in_use, proof) {
+            if let Some(took) = baseline.end_round(now, self.round.in_use, proof, floor) {
                 verdict.signal = verdict.signal.max(target.judge(took.min, baseline.get()));
                 verdict.former_signal = verdict.former_signal.max(target.judge(took.min, former));
                 verdict.took.min = verdict.took.min.max(took.min);
                 verdict.took.max = verdict.took.max.max(took.max);
                 verdict.has_baseline_risen |= baseline.get() > before;
             }
+            floor = baseline.get();
         }
         verdict
     }

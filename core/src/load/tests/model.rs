@@ -39,6 +39,8 @@ pub(super) struct Phase {
     pub(super) jitter: u64,
     /// What a commit takes more than a read.
     pub(super) flush: u64,
+    /// A process sends its commits in batches, at most one in this time while another is in flight.
+    pub(super) batch_interval: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,7 +65,14 @@ enum Event {
     HangUp(usize, EntryId),
     /// The outcome of an operation that was sent then: a request's, or a server's heartbeat.
     Outcome(Request, Time, Ticket),
-    Heartbeat(usize, Time),
+    Heartbeat(usize, Access, Time),
+}
+
+/// The newest batch of a process's commits.
+#[derive(Clone, Copy, Default)]
+struct Batch {
+    sent: Time,
+    answered: Time,
 }
 
 #[derive(Default)]
@@ -80,6 +89,8 @@ pub(super) struct Site {
     window: Window,
     commits: VecDeque<(Time, Request)>,
     store_free: Time,
+    /// By server; `None` is the driver.
+    batches: BTreeMap<Option<usize>, Batch>,
     counts: Counts,
 }
 
@@ -127,8 +138,13 @@ impl Site {
                 for server in 0..self.servers.len() {
                     self.servers[server].step(now);
                     if now.as_millis().is_multiple_of(2_000) {
+                        let access = match now.as_millis() % 4_000 {
+                            0 => Access::Commit,
+                            _ => Access::Read,
+                        };
                         self.servers[server].store_called(now);
-                        self.call_store(Access::Read, Event::Heartbeat(server, now));
+                        let heartbeat = Event::Heartbeat(server, access, now);
+                        self.call_store(Some(server), access, heartbeat);
                     }
                 }
             }
@@ -139,7 +155,7 @@ impl Site {
                     self.servers[server].leave(now, id);
                 }
             }
-            Event::Heartbeat(server, sent) => self.report(server, Access::Read, sent),
+            Event::Heartbeat(server, access, sent) => self.report(server, access, sent),
             Event::Outcome(mut request, sent, ticket) => {
                 let has_responded = now.since(sent) < TIMEOUT;
                 let (sender, access) = STEPS[request.step];
@@ -186,7 +202,8 @@ impl Site {
         while let Some((_, request)) = self.commits.pop_front_if(|_| self.window.has_room()) {
             let ticket = Ticket(self.sequence);
             self.window.sent(self.now, ticket, Access::Commit);
-            self.call_store(Access::Commit, Event::Outcome(request, self.now, ticket));
+            let outcome = Event::Outcome(request, self.now, ticket);
+            self.call_store(None, Access::Commit, outcome);
         }
     }
 
@@ -196,7 +213,8 @@ impl Site {
             Some((Sender::Driver, _)) => self.commits.push_back((self.now, request)),
             Some((Sender::Server, access)) => {
                 self.servers[server].store_called(self.now);
-                self.call_store(*access, Event::Outcome(request, self.now, Ticket(0)));
+                let outcome = Event::Outcome(request, self.now, Ticket(0));
+                self.call_store(Some(server), *access, outcome);
             }
             None => {
                 self.servers[server].leave(self.now, id);
@@ -205,7 +223,7 @@ impl Site {
         }
     }
 
-    fn call_store(&mut self, access: Access, outcome: Event) {
+    fn call_store(&mut self, server: Option<usize>, access: Access, outcome: Event) {
         let mut phase = self.phase();
         if phase.capacity == 0 {
             phase = *self
@@ -219,7 +237,19 @@ impl Site {
         self.store_free = self.store_free.max(self.now).after(cost);
         let flush = phase.flush * u64::from(access == Access::Commit);
         let delay = Duration::from_millis(phase.distance + flush + self.below(phase.jitter + 1));
-        self.plan(self.store_free.since(self.now) + delay, outcome);
+        let mut answered = self.store_free.after(delay);
+        if access == Access::Commit && phase.batch_interval > 0 {
+            let batch = self.batches.entry(server).or_default();
+            if batch.sent <= self.now {
+                let due = batch
+                    .sent
+                    .after(Duration::from_millis(phase.batch_interval));
+                batch.sent = due.min(batch.answered).max(self.now);
+                batch.answered = batch.sent.after(delay);
+            }
+            answered = answered.max(batch.answered);
+        }
+        self.plan(answered.since(self.now), outcome);
     }
 
     fn phase(&self) -> Phase {

@@ -12,6 +12,7 @@ const fn near(from: u64, rate: u64, capacity: u64) -> Phase {
         distance: 1,
         jitter: 0,
         flush: 0,
+        batch_interval: 0,
     }
 }
 
@@ -72,6 +73,24 @@ fn distance_changes_as_load_begins() {
                 at(BEGIN + begins + lasts, after),
             ];
             check(&phases, PATIENT, |counts| counts.served == counts.sent);
+        }
+    }
+}
+
+/// As with PostgreSQL, where the wait for the next batch keeps the time of commits from being level.
+#[test]
+fn batched_commits_to_a_distant_store_are_no_congestion() {
+    for (rate, peak, after) in [(60, 150, 150), (40, 300, 150), (16, 300, 200)] {
+        let at = |from, distance| Phase {
+            distance,
+            jitter: 14,
+            batch_interval: 55,
+            ..near(from, rate, 800)
+        };
+        let phases = [at(0, 1), at(BEGIN, peak), at(BEGIN + 2_000, after)];
+        for seed in 0..20 {
+            let counts = Site::run(1, &phases, &[PATIENT], seed);
+            assert_eq!(counts.served, counts.sent, "{phases:?}, {seed}: {counts:?}");
         }
     }
 }
