@@ -347,12 +347,13 @@ impl Admission {
     /// distance. The baseline follows a longer distance only when a queue has formed, and a shorter
     /// one before that queue has drained.
     fn suspected_distance(&self, now: Time) -> Duration {
-        let seat_time = self.slowest_response.saturating_mul(SEAT_ROUND_TRIPS);
         let delay = self.status(now).delay.as_millis().max(1);
-        match self.waiting.len() as u128 * seat_time.as_millis() / delay {
-            ..=MODEST_SEATS => self.slowest_response,
-            _ => Duration::ZERO,
-        }
+        let explains_queues = |round_trip: &Duration| {
+            let seat_time = round_trip.saturating_mul(SEAT_ROUND_TRIPS);
+            self.waiting.len() as u128 * seat_time.as_millis() / delay <= MODEST_SEATS
+        };
+        let candidates = [self.slowest_response, self.limit.level_time()].into_iter();
+        candidates.filter(explains_queues).max().unwrap_or_default()
     }
 
     /// The time that the limit needs to open for a store at this distance. It does not count as a

@@ -12,7 +12,7 @@
 //! | the first response, or a round that is faster than the baseline | that is the baseline |
 //! | a level time while what is in use changes eightfold | that is the baseline |
 //! | a level time for 1.6 s while what is in use changes by half, or is at most 4 | that is the baseline |
-//! | the baseline of reads is above that of commits | it is theirs too, since a commit takes a round trip |
+//! | the baseline of reads is above that of commits | it is theirs too, unless their round was faster: a commit takes a round trip |
 //! | a decrease has shortened no response, and the baseline has risen | the decrease is undone |
 //! | a decrease has shortened responses of a store that is not congested, but they are on target only by a risen baseline | the decrease is undone if the store was distant before it |
 //! | otherwise, a decrease has shortened responses by an eighth | the store is *congested* for 20 rounds, and a level needs 3.2 s |
@@ -34,8 +34,9 @@
 //! The baseline needs seconds to follow a *step*: a response that is slower than the last of its kind,
 //! by 60 ms more than the time between their operations. So the highest average response time within
 //! 5 s of a step counts as the baseline for these waits, until no request waits, and the seats grow as
-//! in a stall (A10). This holds while 160 seats would carry the waiting requests at that response time,
-//! if they had arrived evenly over the longest wait.
+//! in a stall (A10). So does a level time while it lasts, because a small step may fall between two
+//! operations. Each holds while 160 seats would carry the waiting requests at that response time, if
+//! they had arrived evenly over the longest wait.
 
 use super::limit::MIN;
 use crate::planted::planted;
@@ -178,6 +179,13 @@ impl Baseline {
         self.get()
             .max(self.jitter)
             .max(level.map_or(Duration::ZERO, |level| level.time.get()))
+    }
+
+    /// The last response time if it was level, whether by distance or by load; else zero.
+    pub(super) fn level_time(&self) -> Duration {
+        planted!(LatenessIsLoad => return Duration::ZERO);
+        let level = self.level.filter(|level| level.rounds >= LEVEL_ROUNDS);
+        level.map_or(Duration::ZERO, |level| level.time.get())
     }
 
     /// How far jitter may have moved a mean: about three standard errors.

@@ -159,6 +159,11 @@ impl Limit {
         self.reads.presumed().max(self.commits.presumed())
     }
 
+    /// The longer response time that is level, though load may still prove to be its cause.
+    pub(super) fn level_time(&self) -> Duration {
+        self.reads.level_time().max(self.commits.level_time())
+    }
+
     pub(super) fn is_congested(&self, now: Time) -> bool {
         now < self.congested_until
     }

@@ -107,6 +107,23 @@ fn step_refuses_no_impatient_client() {
     }
 }
 
+/// The step is about as long as the time between a server's operations.
+#[test]
+fn small_step_refuses_nothing() {
+    for (rate, before, after) in [(74, 60, 145), (45, 67, 146), (57, 57, 151)] {
+        let at = |from, distance| Phase {
+            distance,
+            jitter: 50,
+            ..near(from, rate, 5 * rate)
+        };
+        let phases = [at(0, before), at(BEGIN + 650, after)];
+        for (servers, seed) in (0..10).flat_map(|seed| [(1, seed), (3, seed)]) {
+            let counts = Site::run(servers, &phases, &[PATIENT], seed);
+            assert_eq!(counts.refused, 0, "{servers}, {phases:?}, {seed}");
+        }
+    }
+}
+
 /// Several servers keep the queue of such a store level, which looks like distance.
 #[test]
 fn mild_flood_on_a_tiny_store_is_no_distance() {
