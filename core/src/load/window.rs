@@ -58,6 +58,12 @@ impl Window {
         self.limit.distance()
     }
 
+    /// What an operation has steadily taken of late. The baseline may never follow a longer distance
+    /// if the number of operations in flight does not change.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.distance().max(self.limit.level_time())
+    }
+
     pub(crate) fn sent(&mut self, now: Time, ticket: Ticket, access: Access) {
         self.in_flight.insert(ticket, (access, now));
     }

@@ -14,9 +14,9 @@
 //!
 //! A slot whose job has ended is free only when that end is stored, and a new job may wait for it.
 //! Only as many jobs wait as the slots can start in five store timeouts (4 s), at two round trips
-//! for each job, or three under a restart policy. Further ones are queued or refused, because on a
-//! distant store they would start after their clients' timeouts. Each user's first waiting job is
-//! exempt.
+//! for each job, or three under a restart policy. A round trip is the baseline, or a longer level
+//! time (A9). Further jobs are queued or refused, because on a distant store they would start after
+//! their clients' timeouts. Each user's first waiting job is exempt.
 
 use super::attempt::Engine;
 use super::ending::Reason;
@@ -47,7 +47,7 @@ const SLOT_WAIT_TIMEOUTS: u32 = 5;
 /// store, every job would start after its client's timeout.
 fn places_behind_slots(slots: usize, env: &Env) -> usize {
     let wait = env.config.times().store_timeout() * SLOT_WAIT_TIMEOUTS;
-    let held = env.window.distance() * (SLOT_ROUND_TRIPS + u32::from(env.policy.is_some()));
+    let held = env.window.round_trip() * (SLOT_ROUND_TRIPS + u32::from(env.policy.is_some()));
     let places = (wait.as_millis() * slots as u128).checked_div(held.as_millis());
     places
         .and_then(|places| usize::try_from(places).ok())
