@@ -78,8 +78,8 @@ impl KnownContext {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownContexts {
     /// Each with its keys in `names`.
-    by_name: BTreeMap<String, (KnownContext, [Key; 3])>,
-    /// For each record that was read, the name of its context.
+    by_name: BTreeMap<String, (KnownContext, Vec<Key>)>,
+    /// For each record whose change evicts a context, the name of that context.
     names: BTreeMap<Key, String>,
 }
 
@@ -100,9 +100,13 @@ impl KnownContexts {
             *self = Self::default();
         }
         let id = &known.context;
-        let keys = [layout.context(id), layout.owner(id), layout.life(id)];
+        let mut keys = vec![layout.context(id), layout.owner(id)];
+        // A driver rewrites its status every few seconds, but that matters only for queue credits.
+        if limits.queued_per_context > 0 || known.credits > 0 {
+            keys.push(layout.life(id));
+        }
         self.names
-            .extend(keys.clone().map(|key| (key, name.to_owned())));
+            .extend(keys.iter().map(|key| (key.clone(), name.to_owned())));
         self.by_name.insert(name.to_owned(), (known, keys));
     }
 
@@ -140,25 +144,45 @@ mod tests {
     use super::*;
     use crate::identity::ClusterId;
 
+    fn known(id: &str) -> KnownContext {
+        KnownContext {
+            context: ContextId::new(id),
+            name: "etl".into(),
+            has_restart_policy: false,
+            is_waiting: false,
+            version: Version(0),
+            owner: Version(0),
+            status: Version(0),
+            credits: 0,
+        }
+    }
+
     #[test]
     fn earlier_context_evicts_nothing() {
         let layout = Layout::new(&ClusterId::new("one"));
         let mut cache = KnownContexts::default();
         for id in ["old", "new"] {
-            let known = KnownContext {
-                context: ContextId::new(id),
-                name: "etl".into(),
-                has_restart_policy: false,
-                is_waiting: false,
-                version: Version(0),
-                owner: Version(0),
-                status: Version(0),
-                credits: 0,
-            };
-            cache.learn(&layout, &Limits::default(), "etl", known);
+            cache.learn(&layout, &Limits::default(), "etl", known(id));
         }
         for (id, stays) in [("old", true), ("new", false)] {
             cache.changed(&Change::Record(layout.owner(&ContextId::new(id))));
+            assert_eq!(cache.get("etl").is_some(), stays);
+        }
+    }
+
+    #[test]
+    fn driver_status_evicts_only_with_a_queue() {
+        let layout = Layout::new(&ClusterId::new("one"));
+        for (queued_per_context, credits, stays) in [(0, 0, true), (1, 0, false), (0, 1, false)] {
+            let limits = Limits {
+                queued_per_context,
+                ..Limits::default()
+            };
+            let mut cache = KnownContexts::default();
+            let mut known = known("id");
+            known.credits = credits;
+            cache.learn(&layout, &limits, "etl", known);
+            cache.changed(&Change::Record(layout.life(&ContextId::new("id"))));
             assert_eq!(cache.get("etl").is_some(), stays);
         }
     }
