@@ -26,7 +26,8 @@
 //!
 //! A fault only suspends a limit that was still refusing jobs when the driver stopped working. That
 //! limit holds again from the driver's next acknowledgement, if that comes within 5 min. If it
-//! still held when the gateway lost the store, it holds again as soon as the store is back.
+//! still held when the gateway lost the store, it holds again as soon as the store is back. The
+//! outage then does not count towards the 15 s.
 
 use crate::jobs::contacts::name_in_heartbeat;
 use crate::planted::planted;
@@ -68,6 +69,8 @@ pub(super) struct Context {
     limit: Option<(usize, Time)>,
     /// When the limit last refused a job without being renewed, unless the driver has worked since.
     suspended: Option<Time>,
+    /// When the limit last refused a job, unless the driver has answered since.
+    unanswered_refusal: Option<Time>,
     /// The start of the current measurement, and the jobs that were acknowledged in it.
     round: (Time, usize),
     last_acknowledged: Time,
@@ -138,7 +141,7 @@ impl Context {
     /// Sets the limit: the driver has refused a job for lack of slots, or is falling behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
         self.limit = Some((first_limit(slots), now));
-        self.last_answered = now;
+        self.note_answer(now);
         self.drain = None;
     }
 
@@ -151,7 +154,7 @@ impl Context {
         slots: usize,
         waiting_since: impl Fn(Time) -> usize,
     ) {
-        self.last_answered = now;
+        self.note_answer(now);
         self.resume_limit(now);
         if now.since(self.last_acknowledged) >= round * BACKLOG_ROUNDS {
             self.recent.clear();
@@ -235,6 +238,7 @@ impl Context {
         unacknowledged: impl FnOnce() -> usize,
     ) -> Option<usize> {
         let limit = self.limit(now).filter(|limit| unacknowledged() >= *limit)?;
+        self.unanswered_refusal = Some(now);
         // The limit is renewed only while the driver works. If it has a fault, jobs wait instead.
         // Gateways that forgot it behind another's burst would send bursts in turn, forever.
         let silence_max = if now < self.alive_until && !self.lacks_store {
@@ -248,6 +252,11 @@ impl Context {
             self.suspended = Some(now);
         }
         Some(limit)
+    }
+
+    const fn note_answer(&mut self, now: Time) {
+        self.last_answered = now;
+        self.unanswered_refusal = None;
     }
 
     /// Finding a flood again takes seconds, in which it queues more jobs than its clients wait for.
@@ -268,8 +277,15 @@ impl Context {
             return;
         };
         let before = std::mem::replace(&mut self.had_store, now);
-        if before < since && self.limit(before).is_some() && self.is_suspended(now) {
+        if before >= since || self.limit(before).is_none() {
+            return;
+        }
+        // Admission may have let no job through during the outage, so none has suspended the limit.
+        self.suspended = self.suspended.max(self.unanswered_refusal);
+        if self.is_suspended(now) {
             self.limit = self.limit.map(|(limit, at)| (limit, at.max(since)));
+            // The outage is no silence of the driver, which now begins with the jobs from before it.
+            self.last_answered = self.last_answered.max(since);
         }
     }
 
@@ -380,6 +396,27 @@ mod tests {
         ] {
             context.note_store(ms(now), store_since.map(ms));
             assert_eq!(context.refuse(ms(now), || 500), limit, "{now}");
+        }
+    }
+
+    #[test]
+    fn limit_outlasts_an_outage_without_arrivals() {
+        for (is_answered, limit) in [(false, Some(12)), (true, None)] {
+            let mut context = Context {
+                alive_until: ms(60_000),
+                ..Context::default()
+            };
+            context.mark_busy(ms(0), 12);
+            context.note_store(ms(500), Some(ms(0)));
+            context.refuse(ms(500), || 12);
+            if is_answered {
+                acknowledge(&mut context, 600, 600, 0);
+            }
+            // The driver begins with the jobs of other gateways.
+            for now in (20_000..30_000).step_by(1_000) {
+                context.note_store(ms(now), Some(ms(20_000)));
+                assert_eq!(context.refuse(ms(now), || 12), limit, "{now}");
+            }
         }
     }
 
