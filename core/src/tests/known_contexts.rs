@@ -2,7 +2,7 @@
 //! read, guarded by the cached versions, and acknowledged by that write while the queue has room.
 
 use super::fixtures::{context_id, deletion, is_running, job_key};
-use super::world::{StoreResponse, World, layout};
+use super::world::{StoreResponse, World, config, layout};
 use crate::output::Answer;
 use crate::records::context::{ContextState, LifeRecord};
 use crate::records::job::JobRefusal;
@@ -26,17 +26,22 @@ fn looks(world: &World) -> usize {
 
 #[test]
 fn next_job_needs_no_read() {
-    let mut world = World::with_context();
-    world.submits(1, true);
-    let before = looks(&world);
-    world.submits(2, true);
-    assert!(world.live_job(2).is_some());
-    assert_eq!(looks(&world), before);
-    // What the holder or the driver changes is read again.
-    offers(&mut world, 0);
-    world.submits(3, true);
-    assert!(world.live_job(3).is_some());
-    assert!(looks(&world) > before);
+    for queue in [0, 100] {
+        let mut config = config();
+        config.limits.queued_per_context = queue;
+        let mut world = World::member_with(1, &[1], 1, config).runs_context();
+        world.submits(1, true);
+        let before = looks(&world);
+        world.submits(2, true);
+        assert!(world.live_job(2).is_some());
+        assert_eq!(looks(&world), before);
+        // The driver's status is read again if it can bring credits.
+        offers(&mut world, 0);
+        let before = looks(&world);
+        world.submits(3, true);
+        assert!(world.live_job(3).is_some());
+        assert_eq!(looks(&world) > before, queue > 0, "{queue}");
+    }
 }
 
 /// W3: no event came, so only the guards detect the change.
