@@ -87,7 +87,8 @@ pub(crate) struct Clients {
 impl Clients {
     /// Whether every request so far was answered or has timed out.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.requests.iter().all(|request| request.is_over)
+        // The final phase asks this after each event, and its open requests are the newest.
+        self.requests.iter().rev().all(|request| request.is_over)
     }
 
     fn request(&self, id: RequestId) -> Option<&ClientRequest> {
