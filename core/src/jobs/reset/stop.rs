@@ -83,9 +83,15 @@ async fn stop(
     planted!(ResetWaitsForever => let deadline = deadline.after(Duration::MAX));
     let key = policy.layout.context(&deletion.pin);
     let name = deletion.name.clone();
-    let DeletionResponse::Answered(answer) = host.request(deletion).await else {
-        // Only an operator can free a full disk.
-        return Err(NotEnded { name });
+    let answer = loop {
+        let DeletionResponse::Answered(answer) = host.request(deletion.clone()).await else {
+            // Only an operator can free a full disk.
+            return Err(NotEnded { name });
+        };
+        if !matches!(answer, Answer::TooMany { .. }) || host.now() >= deadline {
+            break answer;
+        }
+        host.wait(POLL_INTERVAL).await;
     };
     match answer {
         Answer::Call(CallOutcome::ContextStopped { .. } | CallOutcome::ContextNotFound) => {
@@ -111,4 +117,33 @@ async fn stop(
         host.wait(POLL_INTERVAL).await;
     }
     Err(NotEnded { name })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::task::{Reply, Step, Task};
+    use crate::tests::world::{layout, secs};
+    use crate::time::Time;
+
+    #[test]
+    fn refused_deletion_is_repeated_until_the_timeout() {
+        let at = Time::from_millis;
+        let deletion = Deletion {
+            name: "etl".into(),
+            pin: ContextId::new("c1"),
+        };
+        let policy = StopPolicy::new(layout(), secs(10), secs(1));
+        let mut task = ContextStop::of(|host| stop(host, deletion.clone(), policy));
+        let refusal = || {
+            let limit = "1000 requests".into();
+            Reply::Response(DeletionResponse::Answered(Answer::TooMany { limit }))
+        };
+        let request = Step::Request(deletion);
+        assert_eq!(task.next(at(0), Reply::Resumed), request);
+        assert_eq!(task.next(at(1), refusal()), Step::Wait(POLL_INTERVAL));
+        assert_eq!(task.next(at(201), Reply::Resumed), request);
+        let failure = Err(NotEnded { name: "etl".into() });
+        assert_eq!(task.next(at(10_000), refusal()), Step::Done(failure));
+    }
 }
