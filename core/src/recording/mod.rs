@@ -57,7 +57,7 @@ use std::time::Duration;
 pub const MAGIC: &[u8] = b"doyen-recording ";
 /// The version of the rules: one more whenever equal inputs may lead to other decisions. Schedules
 /// of the simulator carry the same number.
-pub const RULES: u32 = 40;
+pub const RULES: u32 = 41;
 /// The version of the format.
 const FORMAT: u32 = 1;
 /// The version of the program.

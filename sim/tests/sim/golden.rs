@@ -43,7 +43,7 @@ fn changed_trace_needs_new_rules() {
     let goes = format!("{:016x}", tracker.trail().hash());
     assert_eq!(
         (RULES, files.len(), goes.as_str()),
-        (40, 33, "d2874532bb05760d"),
+        (41, 33, "d2874532bb05760d"),
         "core or the simulated world does something else now: raise `RULES` of \
          core/src/recording/mod.rs, and note its number and the new trace here"
     );

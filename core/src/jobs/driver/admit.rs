@@ -17,6 +17,10 @@
 //! for each job, or three under a restart policy. A round trip is the baseline, or a longer level
 //! time (A9). Further jobs are queued or refused, because on a distant store they would start after
 //! their clients' timeouts. Each user's first waiting job is exempt.
+//!
+//! A slow store delivers jobs together that were sent apart. So if a round trip takes more than
+//! 100 ms, and no more jobs wait than there are slots, they are not refused for busy slots while a
+//! job's number is being stored, or for one round trip after a start.
 
 use super::attempt::Engine;
 use super::ending::Reason;
@@ -34,6 +38,7 @@ use crate::records::job::{JobError, JobRecord, JobRefusal, JobState};
 use crate::store::Versioned;
 use crate::store::key::Key;
 use crate::store::transaction::{Page, Query, Snapshot};
+use crate::time::Time;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -42,6 +47,8 @@ use std::time::Duration;
 const SLOT_ROUND_TRIPS: u32 = 2;
 /// A job waits for at most so many store timeouts for slots whose jobs have ended.
 const SLOT_WAIT_TIMEOUTS: u32 = 5;
+/// A store is slow if a round trip is longer than its timeout divided by this.
+const SLOW_STORE_DIVISOR: u32 = 8;
 
 /// How many jobs may wait for slots that only wait for the store. Behind more of them, on a distant
 /// store, every job would start after its client's timeout.
@@ -221,6 +228,22 @@ impl Jobs {
         self.turns.choose(waiting, free)
     }
 
+    /// Until when a few jobs wait for slots that were just taken, which short jobs free at once.
+    fn bunch_end(&mut self, slots: usize, starting: usize, env: &Env) -> Option<Time> {
+        let round_trip = env.window.round_trip();
+        if round_trip <= env.config.times().store_timeout() / SLOW_STORE_DIVISOR {
+            return None;
+        }
+        let is_starting =
+            |job: &Job| job.stage == Stage::Numbering && env.now >= job.restarts.not_before;
+        if starting > 0 || self.table.values().any(is_starting) {
+            self.last_start = env.now;
+        }
+        let end = self.last_start.after(round_trip);
+        let is_bunch = (1..=slots).contains(&self.waiting().saturating_sub(starting));
+        (is_bunch && env.now < end).then_some(end)
+    }
+
     /// Decides about every job, in order of their ids.
     pub(super) fn decide(&mut self, engine: Engine, reason: Option<&Reason>, env: &mut Env) {
         let max = env.config.limits().jobs_per_context;
@@ -239,7 +262,8 @@ impl Jobs {
         let queued = self.table.values().filter(stays);
         queued.for_each(|job| queue.add(&job.record));
         let leaves_jobs = reason.is_some_and(|reason| reason.is_restartable(env));
-        self.next_due = None;
+        let bunch_end = self.bunch_end(slots, starting.len(), env);
+        self.next_due = bunch_end;
         for (id, job) in &mut self.table {
             job.apply_time_limit(env.now);
             let mut backoff_end = None;
@@ -264,12 +288,13 @@ impl Jobs {
                     } else if engine.is_ready() && !blocked && !job.is_queued() {
                         // Users take turns, so a user's first job does not wait for a backlog (Q6).
                         let is_first = waiting_users.insert(job.record.user.clone());
-                        let has_no_slot = busy >= slots || (is_full && places == 0 && !is_first);
+                        let has_no_place = is_full && places == 0 && !is_first;
+                        let has_no_slot = busy >= slots || has_no_place;
                         places = places.saturating_sub(1);
                         if (has_no_slot || holds) && queue.has_room(&job.record, env) {
                             queue.add(&job.record);
                             job.queues = true;
-                        } else if has_no_slot {
+                        } else if has_no_place || (has_no_slot && bunch_end.is_none()) {
                             job.stage = Stage::Refusing(JobRefusal::NoSlots { max });
                         }
                     }

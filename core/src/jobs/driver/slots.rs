@@ -234,7 +234,9 @@ pub(super) struct Jobs {
     /// The order in which users get slots.
     pub(super) turns: Turns,
     pub(super) echoes: Echoes,
-    /// When the next back-off (J8) or time limit (J9) of a job ends.
+    /// When a job last got a slot or was on its way to the engine, while the store was slow.
+    pub(super) last_start: Time,
+    /// When the next back-off (J8), time limit (J9) or wait for a slot (J2) of a job ends.
     pub(super) next_due: Option<Time>,
     /// The context's limit of each job.
     pub(super) time_limit: Option<Duration>,

@@ -73,6 +73,26 @@ fn start_in_id_order() {
 }
 
 #[test]
+fn slow_store_lets_a_job_wait_for_fresh_slots() {
+    let round_trip = Duration::from_millis(300);
+    let mut world = World::ready(&context());
+    world.submit(&job(1));
+    world.answers = Answers::Held;
+    world.running(1);
+    world.pass(round_trip);
+    world.release();
+    (2..=9).for_each(|number| world.submit(&job(number)));
+    assert_eq!(world.open(9).unwrap().state, JobState::Submitted);
+    world.finish(1, "1");
+    assert_eq!(world.started().last(), Some(&job_id(9)));
+    world.submit(&job(10));
+    assert_eq!(world.open(10).unwrap().state, JobState::Submitted);
+    world.pass(round_trip);
+    let refusal = JobRefusal::NoSlots { max: 8 };
+    assert_eq!(world.open(10).unwrap().state, JobState::Refused { refusal });
+}
+
+#[test]
 fn ninth_job_is_refused() {
     let mut world = World::ready(&context());
     for number in 1..=9 {
