@@ -18,11 +18,12 @@
 //! grows by 32 jobs, or the server abandons one of its requests.
 //!
 //! In a busy context, a gateway writes no job for a user who already has `max-jobs-per-context` (8
-//! to 16) unacknowledged jobs there. A job counts until its driver takes it or its request times
-//! out, even if its client has hung up. The limit grows while the driver keeps up, and falls back
-//! while jobs wait for more than 800 ms. It is forgotten 2 s after it last kept a job from a
-//! working driver. A driver is working if it has acknowledged or refused a job of this gateway
-//! within 1 s, or within 15 s if its heartbeats arrive and the gateway has the store.
+//! to 16) unacknowledged jobs there, or half as many again if the baseline is above 200 ms. A job
+//! counts until its driver takes it or its request times out, even if its client has hung up. The
+//! limit grows while the driver keeps up, and falls back while jobs wait for more than 800 ms. It
+//! is forgotten 2 s after it last kept a job from a working driver. A driver is working if it has
+//! acknowledged or refused a job of this gateway within 1 s, or within 15 s if its heartbeats
+//! arrive and the gateway has the store.
 //!
 //! A fault only suspends a limit that was still refusing jobs when the driver stopped working. That
 //! limit holds again from the driver's next acknowledgement, if that comes within 5 min. If it
@@ -84,6 +85,8 @@ pub(super) struct Context {
     had_store: Time,
     /// Whether the gateway lacked the store when the last job arrived. No driver can work then.
     lacks_store: bool,
+    /// Whether the store's distance lengthened the round when the last job arrived.
+    is_distant: bool,
     drain: Option<Drain>,
 }
 
@@ -129,10 +132,6 @@ impl BusyContexts {
     }
 }
 
-fn first_limit(slots: usize) -> usize {
-    slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX)
-}
-
 fn is_behind(left: usize, acknowledged: usize, slots: usize) -> bool {
     left > slots.min(SLOTS_COUNTED_MAX).max(2 * acknowledged)
 }
@@ -140,7 +139,7 @@ fn is_behind(left: usize, acknowledged: usize, slots: usize) -> bool {
 impl Context {
     /// Sets the limit: the driver has refused a job for lack of slots, or is falling behind.
     pub(super) fn mark_busy(&mut self, now: Time, slots: usize) {
-        self.limit = Some((first_limit(slots), now));
+        self.limit = Some((self.first_limit(slots), now));
         self.note_answer(now);
         self.drain = None;
     }
@@ -191,12 +190,13 @@ impl Context {
             if 2 * arrived > acknowledged || self.limit(now).is_some() {
                 self.mark_busy(now, slots);
             }
-        } else if let Some((limit, _)) = &mut self.limit {
-            *limit = match left {
-                0 => limit.saturating_add(*limit / 4),
+        } else if let Some((limit, mattered)) = self.limit {
+            let limit = match left {
+                0 => limit.saturating_add(limit / 4),
                 // A limit that only grew would keep a standing queue.
-                _ => (*limit - *limit / 5).max(first_limit(slots)),
+                _ => (limit - limit / 5).max(self.first_limit(slots)),
             };
+            self.limit = Some((limit, mattered));
         }
     }
 
@@ -227,7 +227,7 @@ impl Context {
         let left = arrivals.clone().filter(is_left).count();
         let arrived = arrivals.filter(|at| !is_old(at)).count();
         if is_behind(left, acknowledged, slots) && 2 * arrived > acknowledged.max(LIMIT_MIN) {
-            self.limit = Some((first_limit(slots), now));
+            self.limit = Some((self.first_limit(slots), now));
         }
     }
 
@@ -252,6 +252,16 @@ impl Context {
             self.suspended = Some(now);
         }
         Some(limit)
+    }
+
+    /// Before a distant store, a job is unacknowledged for longer than a short one holds its slot.
+    fn first_limit(&self, slots: usize) -> usize {
+        let limit = slots.clamp(LIMIT_MIN, SLOTS_COUNTED_MAX);
+        limit + if self.is_distant { limit / 2 } else { 0 }
+    }
+
+    pub(super) const fn note_distance(&mut self, is_distant: bool) {
+        self.is_distant = is_distant;
     }
 
     const fn note_answer(&mut self, now: Time) {
@@ -418,6 +428,14 @@ mod tests {
                 assert_eq!(context.refuse(ms(now), || 12), limit, "{now}");
             }
         }
+    }
+
+    #[test]
+    fn distant_store_raises_the_first_limit() {
+        let mut context = Context::default();
+        context.note_distance(true);
+        context.mark_busy(ms(0), 8);
+        assert_eq!(context.refuse(ms(1), || 500), Some(12));
     }
 
     #[test]

@@ -50,6 +50,7 @@ impl Gateway {
             let count = || self.held.values().filter(competes).count();
             let context = self.busy_contexts.entry(node.now(), name);
             context.note_store(node.now(), node.store_reachable_since());
+            context.note_distance(round(node) > node.times().store_timeout());
             let waiting = self.held.values().filter(competes);
             let arrivals = waiting.filter_map(|held| held.unacknowledged_since);
             let slots = node.limits().jobs_per_context as usize;
