@@ -39,7 +39,8 @@
 //!
 //! When the store is back, the requests that waited get the seats that their flow's newer requests
 //! leave. If a client of the flow has hung up, the newest go first. Those that get no seat in time
-//! fail as in the outage, or as overloaded after 4 s if their flow floods the server.
+//! fail as in the outage, or as overloaded after 4 s if their flow floods the server. While some of
+//! them wait, the first refusal of their flow on arrival (A4) needs more than 16 newer ones.
 //!
 //! **A10** The queue of a flow without refusals is a *stall*, not a flood, in two cases. None of
 //! its requests is refused on arrival, and they wait four times as long.

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// A request behind at most this many others of its flow is never refused on arrival.
 const SHORT_QUEUE: usize = 4;
+/// The same for a flow without refusals after an outage, whose older requests have taken its seats.
+const SHORT_QUEUE_AFTER_OUTAGE: usize = 16;
 /// A flow that has had no queue for this long forgets its refusals and hang-ups.
 const FORGET_AFTER: Duration = Duration::from_secs(10);
 
@@ -157,7 +159,11 @@ impl Flow {
 
     /// How long a new request would wait, at the rate at which the oldest one has advanced.
     pub(super) fn expected_wait(&self, now: Time) -> Duration {
-        if self.queue.len() <= SHORT_QUEUE {
+        let short = match self.refused {
+            None if !self.deferred.is_empty() => SHORT_QUEUE_AFTER_OUTAGE,
+            None | Some(_) => SHORT_QUEUE,
+        };
+        if self.queue.len() <= short {
             return Duration::ZERO;
         }
         let oldest = self.queue.front();

@@ -4,6 +4,7 @@ mod model;
 mod sites;
 
 use super::admission::WAITING_MAX;
+use super::flow::Flow;
 use super::limit::{INITIAL, Limit, MAX, MIN, Scope, Target};
 use super::*;
 use crate::config::Times;
@@ -253,4 +254,25 @@ fn modest_user_keeps_four_seats() {
     assert_eq!(server.admission.status(server.now).limit, MIN);
     let modest = server.send(4, "modest", Class::Write);
     assert_eq!(server.count(&modest, Some(Ok(()))), 4);
+}
+
+#[test]
+fn a5_few_requests_wait_behind_those_of_an_outage() {
+    for (has_waited, refused, short) in [
+        (true, None, 16),
+        (true, Some(Time::ZERO), 4),
+        (false, None, 4),
+    ] {
+        let mut flow = Flow::default();
+        flow.refused = refused;
+        if has_waited {
+            flow.push(EntryId(0), Time::ZERO);
+            flow.defer();
+        }
+        let first = (1..100).position(|id| {
+            flow.push(EntryId(id), Time::ZERO);
+            !flow.expected_wait(Time::from_millis(1_000)).is_zero()
+        });
+        assert_eq!(first, Some(short), "{has_waited} {refused:?}");
+    }
 }
