@@ -1,6 +1,6 @@
 //! A cache of the contexts to which this server recently submitted jobs. The next job is written
-//! without a read, guarded by the cached versions (rules J1, W3). A failed guard or a change event
-//! costs one read.
+//! without a read, guarded by the cached versions (rules J1, W3). After a failed guard or a change
+//! event, the context is looked up again.
 
 use crate::config::Limits;
 use crate::identity::ContextId;
