@@ -311,6 +311,11 @@ impl<T> Handle<'_, T> {
         self.operations.distance()
     }
 
+    /// What an operation has steadily taken of late, whether by distance or by load.
+    pub(crate) fn store_round_trip(&self) -> std::time::Duration {
+        self.operations.round_trip()
+    }
+
     pub(crate) fn is_connected(&self, peer: &Identity) -> bool {
         self.protocol.links.connected().contains(peer)
     }

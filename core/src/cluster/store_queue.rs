@@ -104,6 +104,10 @@ impl<T> StoreQueue<T> {
         self.window.distance()
     }
 
+    pub(super) fn round_trip(&self) -> Duration {
+        self.window.round_trip()
+    }
+
     fn send(&mut self, state: &mut State, mut operation: Pending<T>) {
         let (ticket, access) = match operation.transaction.clone() {
             Some(transaction) => (state.outbox.commit(transaction), Access::Commit),

@@ -1,11 +1,12 @@
-//! A gateway with many requests (rules A6 to A8, C6).
+//! A gateway with many requests (rules A6 to A8, A11, C6).
 
-use super::fixtures::{call_id, deletion, gateway, job_key, key, new_job};
+use super::fixtures::{call_id, context_id, deletion, gateway, job_key, key, new_job};
 use super::jobs::kill;
 use super::world::{StoreResponse, World, config, layout, ms, secs};
 use crate::input::{Command, Input, NewJob, RequestId, Ticket};
 use crate::load::{Access, Admission, Class, Refusal, Window, is_urgent_commit, is_urgent_read};
 use crate::output::Answer;
+use crate::records::call::{CallRecord, CallState};
 use crate::records::job::{JobRefusal, JobState};
 use crate::records::quota::{Account, Quota, Resource};
 use crate::store::transaction::Change;
@@ -133,6 +134,34 @@ fn a8_repeats_do_not_distort_rate() {
     }
     world.submits(40, true);
     assert!(world.live_job(40).is_some());
+}
+
+fn holder_accepts(world: &mut World, n: u64) {
+    let key = layout().call(&call_id(n));
+    let mut call = world.get::<CallRecord>(&key).unwrap().value;
+    call.progress = CallState::Accepted {
+        context: context_id(n),
+        until: world.stamp(),
+    };
+    world.puts(key, &call);
+}
+
+#[test]
+fn a11_only_undecided_calls_are_a_backlog() {
+    let mut world = gateway();
+    (1..=200).for_each(|n| world.asks(n, deletion("etl")));
+    world.pass(secs(3));
+    world.asks(201, deletion("etl"));
+    assert!(world.call(201).is_some(), "it waits for a holder");
+    for n in 1..=10 {
+        world.pass(ms(100));
+        holder_accepts(&mut world, n);
+    }
+    world.asks(202, deletion("etl"));
+    assert!(is_refused(&world, 202) && world.call(202).is_none());
+    (11..=195).for_each(|n| holder_accepts(&mut world, n));
+    world.asks(203, deletion("etl"));
+    assert!(world.call(203).is_some());
 }
 
 #[test]

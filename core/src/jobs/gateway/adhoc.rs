@@ -74,6 +74,10 @@ impl Creation {
         self.call
     }
 
+    pub(super) fn is_accepted(&self) -> bool {
+        self.call.is_accepted()
+    }
+
     /// Whether another request created this context.
     pub(super) fn is_foreign(&self, context: &ContextId) -> bool {
         self.new.id.as_str() != context.as_str() && self.own.as_ref() != Some(context)

@@ -123,6 +123,10 @@ impl CallRequest {
         &self.call.user
     }
 
+    pub(super) const fn is_accepted(&self) -> bool {
+        matches!(self.progress, Some(CallState::Accepted { .. }))
+    }
+
     /// Whether the store has or had this very call, so that its id cannot be reused.
     pub(super) fn is_used(&self) -> bool {
         self.stage != Stage::Writing && self.is_own()

@@ -176,6 +176,12 @@ impl JobRequest {
             .unwrap_or_else(|| Next::Read(self.records(&layout)))
     }
 
+    /// Whether the holder has yet to accept the creation of its ad-hoc context.
+    pub(super) fn has_undecided_creation(&self) -> bool {
+        matches!(self.stage, Stage::ResolvingContext | Stage::Creating)
+            && self.creation.as_ref().is_some_and(|it| !it.is_accepted())
+    }
+
     /// The creation of its ad-hoc context, if that is in progress.
     pub(super) fn into_creation(self) -> Option<Creation> {
         self.creation.filter(|_| self.stage == Stage::Creating)

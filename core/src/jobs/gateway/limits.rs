@@ -1,4 +1,4 @@
-//! Limits the requests that a gateway holds (rules C6, A8). Beyond each limit there is a reserve
+//! Limits the requests that a gateway holds (rules C6, A8, A11). Beyond each limit there is a reserve
 //! for users with few requests, so one user's requests never lock out another user or a kill.
 //!
 //! # Rules
@@ -12,6 +12,7 @@ use super::{Gateway, HeldRequest, Next, Request};
 use crate::jobs::purpose::NodeHandle;
 use crate::output::Answer;
 use crate::planted::planted;
+use crate::records::call::CallOutcome;
 use crate::records::job::JobRefusal;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const RESERVE_DIVISOR: usize = 4;
 const SHARE_DIVISOR: usize = 20;
 /// A driver's acknowledgement of a job needs about as many store operations in sequence.
 const PICKUP_ROUND_TRIPS: u32 = 4;
+/// A seat lasts as long (A2).
+const DECISION_ROUND_TRIPS: u32 = 8;
 
 impl Gateway {
     /// Describes the limit that one more request would exceed, if any.
@@ -59,6 +62,9 @@ impl Gateway {
             return Some(format!(
                 "{limit} of your jobs wait for this context's driver"
             ));
+        }
+        if self.has_call_backlog(node, new) {
+            return Some("too many of your context operations wait for a decision".to_owned());
         }
         let max = HELD_SETTINGS_MIB_MAX;
         (creates && !self.fits(new, max << 20, |held| held.settings_bytes))
@@ -113,6 +119,42 @@ impl Gateway {
         });
     }
 
+    /// Notes that the holder has decided this request's context operation, once that is known.
+    pub(super) fn note_decision(
+        &mut self,
+        node: &NodeHandle<'_>,
+        held: &mut HeldRequest,
+        next: &Next,
+    ) {
+        if held.undecided_since.is_none() {
+            return;
+        }
+        let is_settled = matches!(
+            next,
+            Next::Answer(Answer::Call(outcome)) if *outcome != CallOutcome::Expired
+        );
+        if !is_settled && held.kind.is_undecided() {
+            return;
+        }
+        held.undecided_since = None;
+        // The holder may have decided an earlier request's operation long ago, and be gone now.
+        if held.wrote && !held.kind.is_repeat() {
+            self.call_backlog.decided(node.now(), decision_time(node));
+        }
+    }
+
+    fn has_call_backlog(&mut self, node: &NodeHandle<'_>, new: &HeldRequest) -> bool {
+        let Some(user) = new.undecided_since.and(new.kind.user()) else {
+            return false;
+        };
+        // An operation that waits for its quota has not reached the holder.
+        let written = self.held.values().filter(|held| held.wrote);
+        let own = written.filter(|held| held.kind.user() == Some(user));
+        let undecided = own.filter_map(|held| held.undecided_since);
+        let wait = decision_time(node);
+        self.call_backlog.refuses(node.now(), wait, user, undecided)
+    }
+
     fn fits(&self, new: &HeldRequest, limit: usize, size: impl Fn(&HeldRequest) -> usize) -> bool {
         let all = self.held.values().chain([new]);
         let total: usize = all.clone().map(&size).sum();
@@ -130,7 +172,31 @@ fn round(node: &NodeHandle<'_>) -> Duration {
     pickup.max(node.times().store_timeout())
 }
 
+/// The time within which a holder that keeps up decides a context operation.
+fn decision_time(node: &NodeHandle<'_>) -> Duration {
+    let travel = node.store_round_trip() * DECISION_ROUND_TRIPS;
+    travel.max(node.times().store_timeout())
+}
+
 impl Request {
+    /// Whether it has a context operation that the holder has not been seen to accept.
+    pub(super) fn is_undecided(&self) -> bool {
+        match self {
+            Self::Call(call) => !call.is_accepted(),
+            Self::Job(job) => job.has_undecided_creation(),
+            Self::Kill(_) => false,
+        }
+    }
+
+    /// Whether it follows an earlier request with its idempotency key.
+    fn is_repeat(&self) -> bool {
+        match self {
+            Self::Call(call) => !call.is_own(),
+            Self::Job(job) => job.is_repeat(),
+            Self::Kill(_) => false,
+        }
+    }
+
     pub(super) fn shared_context(&self) -> Option<&str> {
         match self {
             Self::Job(job) => job.shared_context(),

@@ -14,6 +14,7 @@
 
 mod adhoc;
 mod busy_contexts;
+mod call_backlog;
 mod calls;
 #[cfg(debug_assertions)]
 mod invariants;
@@ -42,6 +43,7 @@ use crate::store::transaction::{Change, CommitOutcome, Query, ReadOutcome, Trans
 use crate::time::Time;
 use adhoc::Creation;
 use busy_contexts::BusyContexts;
+use call_backlog::CallBacklog;
 use calls::CallRequest;
 use jobs::JobRequest;
 use kills::KillRequest;
@@ -103,6 +105,8 @@ struct HeldRequest {
     cutoff: Time,
     /// When it arrived, while it is a job that its driver has neither acknowledged nor refused.
     unacknowledged_since: Option<Time>,
+    /// When it arrived, while the holder has neither accepted nor settled its context operation.
+    undecided_since: Option<Time>,
     /// The records that it reads again when they change.
     watches: Query,
     /// The record whose next event is probably the echo of this request's write. Events may be lost
@@ -141,6 +145,7 @@ pub(crate) struct Gateway {
     held: BTreeMap<RequestId, HeldRequest>,
     contexts: KnownContexts,
     busy_contexts: BusyContexts,
+    call_backlog: CallBacklog,
     charges: Charges,
     reads: SharedReads,
     /// The host has given a request the id of one whose store operation was still in flight.
@@ -197,6 +202,7 @@ impl Gateway {
         };
         let held = HeldRequest {
             unacknowledged_since: kind.shared_context().map(|_| node.now()),
+            undecided_since: kind.is_undecided().then(|| node.now()),
             kind,
             settings_bytes,
             deadline: node.now().after(wait),
@@ -447,6 +453,7 @@ impl Gateway {
             held.cutoff = cutoff_after(node, deadline);
         }
         self.note_pickup(node, &mut held, &next);
+        self.note_decision(node, &mut held, &next);
         let mut reads = false;
         match next {
             Next::Answer(_) | Next::Write(_) | Next::WriteWatched { .. } if held.abandoned => {

@@ -7,7 +7,7 @@
 //! | a context operation that was refused never succeeds (C5, W4) | nothing |
 //! | "validation failed" is answered only for an invalid job (J2) | nothing |
 //! | "key used for another request" follows a different request with that key (C5) | nothing |
-//! | "too many requests" comes from a server that holds its limit of them (C6), or eight submissions to that context (A8) | equal settings |
+//! | "too many requests" comes from a server that holds its limit of them (C6), eight submissions to that context (A8), or a backlog of context operations (A11) | equal settings |
 //! | an answer without an idempotency key is about the request's own job | nothing |
 
 use crate::oracle::support::facts::Facts;
@@ -29,6 +29,10 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAME: &str = "truthful_answers";
 /// With fewer pending submissions, no context is too busy for another.
 const BUSY_CONTEXT_JOBS: usize = 8;
+/// A server that has never held so many requests has no backlog of context operations.
+const BACKLOG_REQUESTS: usize = 128;
+/// With so few requests left, such a backlog has drained.
+const DRAINED_REQUESTS: usize = 8;
 
 /// The oracle `truthful_answers`.
 #[derive(Debug, Default)]
@@ -36,6 +40,8 @@ pub(crate) struct TruthfulAnswers {
     requests: BTreeMap<RequestId, ClientRequest>,
     /// The unanswered requests of each server. A server may keep one whose client has gone.
     held: BTreeMap<NodeId, BTreeSet<RequestId>>,
+    /// The servers that have held a backlog, which has not drained.
+    backlogs: BTreeSet<NodeId>,
     /// The jobs whose code has run.
     started: BTreeSet<JobId>,
     /// The jobs whose submission was refused, with the answer.
@@ -89,6 +95,11 @@ impl Oracle for TruthfulAnswers {
                 ..
             } if !matches!(command, Command::Forget { .. }) => {
                 let held = self.held.entry(*node).or_default();
+                if held.len() >= BACKLOG_REQUESTS {
+                    self.backlogs.insert(*node);
+                } else if held.len() <= DRAINED_REQUESTS {
+                    self.backlogs.remove(node);
+                }
                 held.extend(command.request());
                 if let Command::Call { request, call } = command.unpinned() {
                     self.calls.insert(*request, call.id.clone());
@@ -231,7 +242,8 @@ impl TruthfulAnswers {
             Answer::TooMany { .. }
                 if held < facts.limits.held_max
                     && !facts.mixed
-                    && !self.fills_context(node, what) =>
+                    && !self.fills_context(node, what)
+                    && !(self.backlogs.contains(&node) && needs_singleton(what)) =>
             {
                 ("not full", format!("it holds only {held} requests"))
             }
@@ -248,6 +260,15 @@ impl TruthfulAnswers {
         let text = format!("{name} answered a request {what} with \"{answer}\", but {truth}");
         Err(violation(NAME, at, rule, text))
     }
+}
+
+const fn needs_singleton(what: &Request) -> bool {
+    matches!(
+        what,
+        Request::CreateContext { .. }
+            | Request::DeleteContext { .. }
+            | Request::Submit { adhoc: true, .. }
+    )
 }
 
 #[cfg(test)]
@@ -368,6 +389,31 @@ mod tests {
                 history.input(1, &Input::Command(Command::KillJob { request, job }));
             }
             let limit = "2 requests".into();
+            answer(&mut history, Answer::TooMany { limit });
+            assert_eq!(broken(&mut history).as_deref(), rule);
+        }
+    }
+
+    #[test]
+    fn too_many_operations_need_a_backlog() {
+        for (others, rule) in [(128, None), (127, Some("not full"))] {
+            let mut history = history();
+            history.sees(&Observation::Asked {
+                node: NodeId(1),
+                request: RequestId(1),
+                what: &Request::DeleteContext {
+                    context: "a".into(),
+                },
+                key: None,
+                job: None,
+                deadline: Time::from_millis(99_000),
+            });
+            for number in (1..=others + 1).rev() {
+                let request = RequestId(number);
+                let job = JobId::new("j");
+                history.input(1, &Input::Command(Command::KillJob { request, job }));
+            }
+            let limit = "operations".into();
             answer(&mut history, Answer::TooMany { limit });
             assert_eq!(broken(&mut history).as_deref(), rule);
         }
