@@ -274,7 +274,10 @@ impl<X: Executor, S: Sink> Env<X, S> {
         let server = Target::Named(self.nodes[pid.node].name.clone());
         let mut ask = ScheduledRequest::new(At::default(), server, load.request(number));
         ask.set_options(|options| options.user = Some(load.user.clone()));
-        if let Some(request) = self.ask_of(pid.node, &ask, &ask.options()) {
+        // A scheduled deletion takes no user, but a gateway limits each user's operations (A11).
+        let mut options = ask.options();
+        options.user = Some(load.user.clone());
+        if let Some(request) = self.ask_of(pid.node, &ask, &options) {
             self.load.admitted.insert(request, (number, pid, id));
         }
     }
